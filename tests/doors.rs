@@ -27,20 +27,51 @@ const OPEN: &[&str] = &[
 ];
 
 const DOORS: &[(&str, &[&str])] = &[
-    ("net", &["api"]),
+    ("net", &["api", "session"]),
     (
         "api",
         &[
             "auth",
-            "quota",
-            "protocol",
-            "metadata",
-            "replication",
-            "quorum",
+            "controller",
             "coordinator",
+            "group",
+            "handling",
+            "metadata",
+            "protocol",
+            "quorum",
+            "quota",
+            "replication",
+            "session",
+            "transaction",
+        ],
+    ),
+    (
+        "handling",
+        &[
+            "api",
+            "auth",
             "controller",
             "group",
+            "metadata",
+            "protocol",
+            "quorum",
+            "replication",
+            "session",
             "transaction",
+        ],
+    ),
+    (
+        "session",
+        &[
+            "api",
+            "auth",
+            "controller",
+            "coordinator",
+            "metadata",
+            "protocol",
+            "quorum",
+            "quota",
+            "replication",
         ],
     ),
     (
@@ -75,7 +106,10 @@ const DOORS: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("format", &["auth", "metadata", "raft", "storage"]),
     ("local_cluster", &["format"]),
-    ("monitoring", &["api", "client", "metadata", "protocol", "replication"]),
+    (
+        "monitoring",
+        &["api", "client", "metadata", "protocol", "replication", "session"],
+    ),
     ("client", &["peers", "protocol"]),
     (
         "tools",

@@ -14,6 +14,8 @@ pub mod coordinator;
 pub mod fetcher;
 #[cfg(not(feature = "schedules"))]
 pub mod format;
+#[cfg(not(feature = "schedules"))]
+pub mod handling;
 pub mod logging;
 #[cfg(not(feature = "schedules"))]
 pub mod monitoring;
@@ -21,3 +23,5 @@ pub mod monitoring;
 pub mod net;
 pub mod quorum;
 pub mod replication;
+#[cfg(not(feature = "schedules"))]
+pub mod session;

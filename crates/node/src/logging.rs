@@ -14,7 +14,7 @@ use tracing_subscriber::{Registry, reload};
 /// Default level. The log is silent unless something is wrong.
 const USUAL: LevelFilter = LevelFilter::WARN;
 /// The module that logs denied requests has its own level, as in Kafka's default configuration.
-const AUDIT: (&str, LevelFilter) = ("api::access", LevelFilter::INFO);
+const AUDIT: (&str, LevelFilter) = ("session::access", LevelFilter::INFO);
 /// The names of this program's crates begin with this, and so do its modules in the log.
 const PROGRAM: &str = "ottla";
 
@@ -56,6 +56,11 @@ fn targets(set: &BTreeMap<String, LevelFilter>) -> Targets {
         _ if module.starts_with(DECISIONS) => format!("{PROGRAM}_decisions::{module}"),
         _ => format!("{PROGRAM}_node::{module}"),
     };
+    let modules = modules.flat_map(|(module, level)| {
+        let others = if module == API { BESIDE_API } else { &[] };
+        let all = others.iter().copied().chain([module.as_str()]);
+        all.map(move |module| (module, level))
+    });
     Targets::new()
         .with_default(level_of(set, ROOT))
         .with_targets(modules.map(|(module, level)| (target(module), *level)))
@@ -88,13 +93,18 @@ fn level(name: &str) -> LevelFilter {
 /// The only module here that belongs to the crate `ottla_decisions` instead of this one.
 const DECISIONS: &str = "group";
 
+/// The module that handles requests.
+const API: &str = "api";
+/// Modules that also work on requests. They have no loggers of their own, and use the level of `API`.
+const BESIDE_API: &[&str] = &["handling", "session"];
+
 /// Stands for all modules of this program.
 const ALL: &str = "";
 
 /// Names of loggers, and the module whose level each one sets: the modules of this program that write to the log, and Kafka's loggers for the same
 /// work.
 const LOGGERS: &[(&str, &str)] = &[
-    ("api", "api"),
+    ("api", API),
     ("broker", "broker"),
     ("group", "group"),
     ("net", "net"),

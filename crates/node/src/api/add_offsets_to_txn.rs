@@ -1,8 +1,8 @@
 //! AddOffsetsToTxn (key 25, v0–4): adds a group to a transaction before its offsets are committed there.
 
-use crate::api::context::Context;
 use crate::api::find_coordinator::image_with;
-use crate::api::transactional_ids::as_known;
+use crate::handling::transactional_ids::as_known;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::transaction::SHARED_EPOCH;

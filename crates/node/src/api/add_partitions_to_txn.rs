@@ -3,9 +3,9 @@
 //! Up to v3, a producer sends this for its own transaction. From v4 on, brokers send it for many transactions at once, and may ask only whether the
 //! partitions belong to them (KIP-890).
 
-use crate::api::context::Context;
-use crate::api::transactional_ids::as_known;
 use crate::coordinator::transactions::{failed, refused};
+use crate::handling::transactional_ids::as_known;
+use crate::session::context::Context;
 use ottla_base::protocol::topics;
 use ottla_base::system::Tasks;
 use ottla_base::types::ErrorCode;

@@ -2,10 +2,10 @@
 //!
 //! This quorum always has exactly one voter, so the request is always refused.
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
-use crate::api::quorum_requests::Change;
+use crate::handling::quorum_requests;
+use crate::handling::quorum_requests::Change;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::Refusal;

@@ -1,8 +1,8 @@
 //! AllocateProducerIds (key 67, v0): assigns a block of producer ids to a broker (KIP-730).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::Context;
 use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
 

@@ -1,7 +1,7 @@
 //! AlterClientQuotas (key 49, v0–1): changes the quotas of users, client ids and addresses (KIP-546).
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

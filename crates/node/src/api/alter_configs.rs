@@ -1,8 +1,8 @@
 //! AlterConfigs (key 33, v0–2): replaces all configs of a resource. Configs that the request does not contain return to their defaults.
 
-use crate::api::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
-use crate::api::context::{Context, Controlled};
+use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation};
 use ottla_base::config::{Properties, alter};

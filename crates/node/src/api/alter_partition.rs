@@ -1,8 +1,8 @@
 //! AlterPartition (key 56, v2–3): the leader of partitions reports changes of their in-sync replicas (KIP-497, KIP-903).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::Context;
 use ottla_schema::alter_partition_request::AlterPartitionRequest;
 use ottla_schema::alter_partition_response::AlterPartitionResponse;
 

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments (key 45, v0–1): starts to move partitions to other brokers, or cancels such a move (KIP-455).
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

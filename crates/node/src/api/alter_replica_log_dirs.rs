@@ -1,6 +1,6 @@
 //! AlterReplicaLogDirs (key 34, v1–2): moves partitions to other log dirs of this broker (KIP-113).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::blocking::may_take_long;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! AlterUserScramCredentials (key 51, v0): sets or deletes SCRAM credentials. The client sends salted passwords (KIP-554).
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

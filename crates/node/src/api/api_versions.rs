@@ -3,9 +3,9 @@
 //! An unsupported version of this request gets a v0 response with an error and the supported versions, so that a newer client can use an older
 //! version.
 
-use crate::api::context::{Context, ControllerAt};
 use crate::api::envelope::FORWARDABLE;
 use crate::api::{APIS, IntoOutcome, Outcome, UNADVERTISED};
+use crate::session::context::{Context, ControllerAt};
 use ottla_base::protocol::header::Prefix;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::metadata::feature;

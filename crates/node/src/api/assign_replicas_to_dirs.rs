@@ -1,8 +1,8 @@
 //! AssignReplicasToDirs (key 73, v0): a broker reports in which of its log dirs its replicas are (KIP-858).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::Context;
 use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 

@@ -2,9 +2,9 @@
 //!
 //! This node is the only voter and always the leader, so no other node can become one.
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::begin_quorum_epoch_request as begin;
 use ottla_schema::begin_quorum_epoch_request::BeginQuorumEpochRequest;

@@ -1,8 +1,8 @@
 //! BrokerHeartbeat (key 63, v0–2): a broker reports that it is alive, and whether it is ready to serve or wants to shut down (KIP-631).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::Context;
 use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
 

@@ -1,8 +1,8 @@
 //! BrokerRegistration (key 62, v0–4): a broker joins the cluster, or updates its registration (KIP-631).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::Context;
 use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
 

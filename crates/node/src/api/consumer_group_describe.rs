@@ -1,9 +1,9 @@
 //! ConsumerGroupDescribe (key 69, v0–1): describes groups that use the consumer protocol, with the current and the target assignment of each member
 //! (KIP-848).
 
-use crate::api::context::Context;
-use crate::api::groups::only;
-use crate::api::once::each_once;
+use crate::handling::groups::only;
+use crate::handling::once::each_once;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;

@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat (key 68, v0–1): join, stay in or leave a group that uses the consumer protocol (KIP-848).
 
-use crate::api::context::Context;
-use crate::api::groups::only;
+use crate::handling::groups::only;
+use crate::session::context::Context;
 use ottla_base::blocking::may_take_long;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,8 +1,8 @@
 //! ControllerRegistration (key 70, v0): a controller registers its endpoints and the features that it supports (KIP-919).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::Context;
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 

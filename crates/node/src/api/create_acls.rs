@@ -1,7 +1,8 @@
 //! CreateAcls (key 30, v1–3): creates access control entries (KIP-11).
 
-use crate::api::context::{Context, Controlled};
-use crate::api::{Reply, acls};
+use crate::api::Reply;
+use crate::handling::acls;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

@@ -1,8 +1,8 @@
 //! CreateDelegationToken (key 38, v1–3): creates a token with which other clients can log in as a user for a limited time (KIP-48, KIP-373).
 
-use crate::api::context::{Context, Controlled};
-use crate::api::delegation_tokens::{NO_TIME, may_ask};
+use crate::handling::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::protocol::principal::Principal;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! CreatePartitions (key 37, v0–3): adds partitions to existing topics.
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

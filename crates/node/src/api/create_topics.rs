@@ -1,7 +1,7 @@
 //! CreateTopics (key 19, v2–7): creates topics, either with a number of partitions or with a given assignment of replicas.
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

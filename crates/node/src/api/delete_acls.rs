@@ -1,7 +1,8 @@
 //! DeleteAcls (key 31, v1–3): deletes the access control entries that match a filter (KIP-11).
 
-use crate::api::context::{Context, Controlled};
-use crate::api::{Reply, acls};
+use crate::api::Reply;
+use crate::handling::acls;
+use crate::session::context::{Context, Controlled};
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::filter::Filter;

@@ -1,8 +1,8 @@
 //! DeleteGroups (key 42, v0–2): deletes groups without members, together with their offsets.
 
-use crate::api::context::Context;
-use crate::api::groups::only;
-use crate::api::once::each_once;
+use crate::handling::groups::only;
+use crate::handling::once::each_once;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;

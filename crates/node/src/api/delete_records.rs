@@ -2,8 +2,8 @@
 //!
 //! The new log start offset is on disk before the response is sent. It is also written to the checkpoint file in which Kafka looks for it.
 
-use crate::api::context::Context;
 use crate::replication::partition::Partition;
+use crate::session::context::Context;
 use ottla_base::clock::milliseconds;
 use ottla_base::protocol::topics;
 use ottla_base::system::{Instant, spawn_blocking};

@@ -1,7 +1,7 @@
 //! DeleteTopics (key 20, v1–6): deletes topics by name or, from v6 on, by id.
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

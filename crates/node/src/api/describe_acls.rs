@@ -1,7 +1,8 @@
 //! DescribeAcls (key 29, v1–3): lists the access control entries that match a filter (KIP-11).
 
-use crate::api::context::Context;
-use crate::api::{Reply, acls};
+use crate::api::Reply;
+use crate::handling::acls;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,6 +1,6 @@
 //! DescribeClientQuotas (key 48, v0–1): the quotas of all users, client ids and addresses that match a filter (KIP-546).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,6 +1,6 @@
 //! DescribeCluster (key 60, v0–2): the nodes that can be reached on this listener. These are either the brokers or the controllers (KIP-919).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;

@@ -1,6 +1,6 @@
 //! DescribeConfigs (key 32, v1–4): the configs of topics, brokers, loggers, groups and client metrics subscriptions, with the source of each value.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::{CompactString, ToCompactString};
 use ottla_base::config::describe::{Entry, Synonym};
 use ottla_base::config::{ConfigError, describe, loggers};

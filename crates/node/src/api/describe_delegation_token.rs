@@ -1,7 +1,7 @@
 //! DescribeDelegationToken (key 41, v1–3): the delegation tokens that the client may see, with their secrets (KIP-48).
 
-use crate::api::context::Context;
-use crate::api::delegation_tokens::may_ask;
+use crate::handling::delegation_tokens::may_ask;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::tokens::{Secret, concerned, parts};

@@ -1,7 +1,7 @@
 //! DescribeLogDirs (key 35, v1–5): the partitions in each log dir, and the free space of the log dirs.
 
-use crate::api::context::Context;
 use crate::replication::hosting::DirInfo;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;

@@ -1,6 +1,6 @@
 //! DescribeProducers (key 61, v0): the producers that a replica of a partition remembers. Followers can answer this, too (KIP-664).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,9 +1,9 @@
 //! DescribeQuorum (key 55, v0–2): the leader of the metadata quorum, and how far its voters and observers have replicated the log (KIP-595, KIP-853).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use crate::quorum::serving::{Progress, ReplicaKey};
+use crate::session::context::Context;
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Timestamp};
 use ottla_decisions::auth::resource::Operation;

@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions (key 75, v0): describes topics page by page, so that the size of a response is limited (KIP-966).
 
 use crate::api::Reply;
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::protocol::topics;
 use ottla_base::types::ErrorCode;

@@ -1,7 +1,7 @@
 //! DescribeTransactions (key 65, v0): the state of the transactions with the given transactional ids (KIP-664).
 
-use crate::api::context::Context;
-use crate::api::once::each_once;
+use crate::handling::once::each_once;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials (key 50, v0): which SCRAM credentials users have, without the secrets (KIP-554).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

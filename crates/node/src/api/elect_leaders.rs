@@ -1,7 +1,7 @@
 //! ElectLeaders (key 43, v0–2): elects new leaders on request: the preferred ones, or unclean ones for partitions without a leader.
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

@@ -2,9 +2,9 @@
 //!
 //! This node is the only voter, so no other node can have been the leader.
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::end_quorum_epoch_request as end;
 use ottla_schema::end_quorum_epoch_request::EndQuorumEpochRequest;

@@ -3,8 +3,8 @@
 //! From v5 on, each transaction has its own producer epoch (KIP-890), and the response contains the next one. Older clients cannot receive it, so
 //! they keep their epoch at any level of `transaction.version`.
 
-use crate::api::context::Context;
-use crate::api::transactional_ids::{as_known, producer_after};
+use crate::handling::transactional_ids::{as_known, producer_after};
+use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::transaction::{Command, End, NO_EPOCH, OWN_EPOCHS, Producer, SHARED_EPOCH};

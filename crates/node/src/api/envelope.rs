@@ -4,9 +4,9 @@
 //! envelope is only about the envelope.
 
 use crate::api;
-use crate::api::context::Context;
-use crate::api::peer::Peer;
 use crate::api::{Outcome, Reply};
+use crate::session::context::Context;
+use crate::session::peer::Peer;
 use bytes::{Bytes, BytesMut};
 use ottla_base::protocol::header::Prefix;
 use ottla_base::protocol::principal::Principal;

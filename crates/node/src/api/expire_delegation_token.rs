@@ -1,8 +1,8 @@
 //! ExpireDelegationToken (key 40, v1–2): sets when a delegation token expires, which may be at once (KIP-48).
 
-use crate::api::context::{Context, Controlled};
-use crate::api::delegation_tokens::{NO_TIME, may_ask};
+use crate::handling::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

@@ -1,10 +1,10 @@
 //! Fetch (key 1, v4–18): returns batches as ranges of the log's files. If there are fewer than `min_bytes`, it waits for more, for at most
 //! `max_wait_ms`.
 
-use crate::api::context::Context;
-use crate::api::leaders::Leaders;
+use crate::handling::leaders::Leaders;
 use crate::replication::partition::{Follower, Partition, Reading, Upto};
 use crate::replication::session::{Fetch, FetchPartition, Key, NO_SESSION, NewSession, Opening};
+use crate::session::context::Context;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;

@@ -2,11 +2,11 @@
 //!
 //! Every response names the leader and its epoch. Followers ignore a response without them, and would wait forever.
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::serving::{FollowerFetch, Next, Served};
+use crate::session::context::Context;
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, Offset, Uuid};

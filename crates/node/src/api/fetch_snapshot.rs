@@ -1,8 +1,8 @@
 //! FetchSnapshot (key 59, v0–1): returns a piece of a snapshot of the metadata log (KIP-630).
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_schema::fetch_snapshot_request as request;

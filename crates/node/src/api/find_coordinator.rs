@@ -1,8 +1,8 @@
 //! FindCoordinator (key 10, v0–6): returns the broker that coordinates a group or a transactional id. Creates the internal topic if it does not exist
 //! yet.
 
-use crate::api::context::Context;
-use crate::api::creatable::creatable;
+use crate::handling::creatable::creatable;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! GetTelemetrySubscriptions (key 71, v0): tells a client which of its metrics it should push (KIP-714).
 
-use crate::api::context::Context;
-use crate::api::telemetry::Subscription;
+use crate::session::context::Context;
+use crate::session::telemetry::Subscription;
 use ottla_base::types::Uuid;
 use ottla_schema::Failing;
 use ottla_schema::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;

@@ -1,7 +1,7 @@
 //! Heartbeat (key 12, v0–4): a group member reports that it is alive, and learns whether a rebalance has begun.
 
-use crate::api::context::Context;
-use crate::api::groups::only;
+use crate::handling::groups::only;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;

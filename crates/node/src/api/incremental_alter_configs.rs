@@ -2,9 +2,9 @@
 //!
 //! This broker checks changes of its own configs and applies log levels itself; the controller handles everything else.
 
-use crate::api::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
-use crate::api::context::{Context, Controlled};
+use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation};
 use ottla_base::config::{ConfigError, alter, loggers};

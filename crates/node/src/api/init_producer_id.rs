@@ -1,8 +1,8 @@
 //! InitProducerId (key 22, v0–5): assigns an id to an idempotent producer (KIP-98). With a transactional id, it also fences the previous producer
 //! with that id.
 
-use crate::api::context::Context;
-use crate::api::transactional_ids::{as_known, producer_after};
+use crate::handling::transactional_ids::{as_known, producer_after};
+use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::transaction::{Begin, Command, NO_EPOCH, NO_TIMEOUT, Producer};

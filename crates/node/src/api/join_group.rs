@@ -1,7 +1,7 @@
 //! JoinGroup (key 11, v0–9): a member joins a group, or takes part in a rebalance.
 
-use crate::api::context::Context;
-use crate::api::groups::only;
+use crate::handling::groups::only;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! LeaveGroup (key 13, v0–5): members leave a group, or an administrator removes them.
 
-use crate::api::context::Context;
-use crate::api::groups::only;
+use crate::handling::groups::only;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;

@@ -1,7 +1,7 @@
 //! ListConfigResources (key 74, v0–1): the names of all resources that have configs: groups, client metrics subscriptions, brokers and topics
 //! (KIP-1142).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::{CompactString, ToCompactString};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,6 +1,6 @@
 //! ListGroups (key 16, v0–5): the groups that this broker coordinates, optionally only those with certain states or types.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! ListOffsets (key 2, v1–11): the offset for a timestamp, or for a special value such as "earliest" or "latest".
 
-use crate::api::context::Context;
 use crate::replication::partition::{Partition, Position, Upto};
+use crate::session::context::Context;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! ListPartitionReassignments (key 46, v0): the partitions that are being moved to other brokers (KIP-455).
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

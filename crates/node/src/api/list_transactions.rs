@@ -2,7 +2,7 @@
 //!
 //! v1 can select transactions that have been open for a long time, and v2 those whose transactional id matches a pattern.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,8 +1,8 @@
 //! Metadata (key 3, v0–13): brokers, topics, partitions and their leaders. Creates unknown topics if `auto.create.topics.enable` and the request
 //! allow it.
 
-use crate::api::context::Context;
-use crate::api::creatable::creatable;
+use crate::handling::creatable::creatable;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::protocol::topics;
 use ottla_base::types::{ErrorCode, Uuid};

@@ -1,8 +1,6 @@
 //! One file per Kafka API, named as Kafka names it, and the table `APIS` that maps API keys to handlers. ApiVersions reports the versions in this
 //! table.
 
-pub mod access;
-pub mod acls;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod add_raft_voter;
@@ -13,23 +11,18 @@ pub mod alter_partition;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_user_scram_credentials;
-pub mod altering;
 pub mod api_versions;
 pub mod assign_replicas_to_dirs;
-pub mod authentication;
 pub mod begin_quorum_epoch;
 pub mod broker_heartbeat;
 pub mod broker_registration;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
-pub mod context;
 pub mod controller_registration;
-pub mod creatable;
 pub mod create_acls;
 pub mod create_delegation_token;
 pub mod create_partitions;
 pub mod create_topics;
-pub mod delegation_tokens;
 pub mod delete_acls;
 pub mod delete_groups;
 pub mod delete_records;
@@ -49,7 +42,6 @@ pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_quorum_epoch;
 pub mod end_txn;
-pub mod enlisting;
 pub mod envelope;
 pub mod expire_delegation_token;
 pub mod fetch;
@@ -57,50 +49,40 @@ pub mod fetch_metadata_log;
 pub mod fetch_snapshot;
 pub mod find_coordinator;
 pub mod get_telemetry_subscriptions;
-pub mod groups;
 pub mod heartbeat;
 pub mod incremental_alter_configs;
 pub mod init_producer_id;
 pub mod join_group;
-mod leaders;
 pub mod leave_group;
 pub mod list_config_resources;
 pub mod list_groups;
 pub mod list_offsets;
 pub mod list_partition_reassignments;
 pub mod list_transactions;
-pub mod logins;
-mod memory;
 pub mod metadata;
 pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
-mod once;
-pub mod peer;
 pub mod produce;
 pub mod push_telemetry;
-pub mod quorum_requests;
 pub mod remove_raft_voter;
 pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod sync_group;
-pub mod telemetry;
-pub mod throttle;
-pub mod transactional_ids;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
 pub mod update_features;
 pub mod update_raft_voter;
-pub mod users;
 pub mod vote;
 pub mod write_txn_markers;
 
-use crate::api::access::Access;
-use crate::api::context::{Context, Handles};
-use crate::api::peer::Peer;
 use crate::quorum::active_controller::Stopped;
+use crate::session::access::Access;
+use crate::session::context::{Context, Handles};
+use crate::session::memory;
+use crate::session::peer::Peer;
 use bytes::Bytes;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
@@ -311,7 +293,7 @@ trait IntoOutcome<T> {
     fn into_outcome(self, prefix: Prefix, pause_ms: i32) -> Outcome;
 }
 
-fn encoded<T: Message>(answer: &T, prefix: Prefix) -> Vec<Part> {
+pub fn encoded<T: Message>(answer: &T, prefix: Prefix) -> Vec<Part> {
     let mut writer = header::answer(prefix, prefix.version >= T::FIRST_FLEXIBLE, 256);
     answer.encode(&mut writer, prefix.version);
     writer.into_parts()
@@ -373,7 +355,7 @@ impl<T: Failing> Refusable for Reply<T> {
 }
 
 /// Largest frame that is handled on the shared threads. Larger ones take longer and would delay other clients.
-const LARGE_FRAME: usize = 64 << 10;
+pub const LARGE_FRAME: usize = 64 << 10;
 
 /// Whether the response may be so large that the request has to wait until clients have read earlier responses.
 pub fn may_answer_much(frame: &[u8]) -> bool {

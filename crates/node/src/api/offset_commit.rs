@@ -1,7 +1,7 @@
 //! OffsetCommit (key 8, v2–10): commits offsets of a group. From v10 on, topics are named by id.
 
-use crate::api::context::Context;
-use crate::api::groups::{Rows, only};
+use crate::handling::groups::{Rows, only};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,7 +1,7 @@
 //! OffsetDelete (key 47, v0): deletes a group's committed offsets for topics that it no longer reads.
 
-use crate::api::context::Context;
-use crate::api::groups::{Rows, only};
+use crate::handling::groups::{Rows, only};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};

@@ -1,8 +1,8 @@
 //! OffsetFetch (key 9, v1–10): the committed offsets of groups. Up to v7 a request names one group, later versions several. From v10 on, topics are
 //! named by id.
 
-use crate::api::context::Context;
-use crate::api::groups::only;
+use crate::handling::groups::only;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};

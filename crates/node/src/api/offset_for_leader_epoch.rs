@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch (key 23, v2–4): the end offset of a leader epoch, with which followers and consumers find the point where logs diverge
 //! (KIP-320).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;

@@ -7,12 +7,12 @@ mod transactional;
 
 use crate::api;
 use crate::api::Reply;
-use crate::api::context::Context;
-use crate::api::leaders::Leaders;
 use crate::api::produce::transactional::{Proofs, Transactional};
+use crate::handling::leaders::Leaders;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::{Appended, Partition};
 use crate::replication::transactions::Proof;
+use crate::session::context::Context;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::blocking::unless_long;

@@ -1,7 +1,7 @@
 //! PushTelemetry (key 72, v0): receives metrics of a client (KIP-714) and discards them.
 
-use crate::api::context::Context;
-use crate::api::telemetry::Subscription;
+use crate::session::context::Context;
+use crate::session::telemetry::Subscription;
 use ottla_base::types::ErrorCode;
 use ottla_schema::push_telemetry_request::PushTelemetryRequest;
 use ottla_schema::push_telemetry_response::PushTelemetryResponse;

@@ -1,6 +1,6 @@
 //! SaslAuthenticate (key 36, v0–2) outside of a login, which is an error. Requests that belong to a login are handled in `authentication.rs`.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
 use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;

@@ -1,6 +1,6 @@
 //! SaslHandshake (key 17, v0–1) outside of a login, which is an error. Requests that begin a login are handled in `authentication.rs`.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::Failing;
 use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;

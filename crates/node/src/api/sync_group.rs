@@ -1,7 +1,7 @@
 //! SyncGroup (key 14, v0–5): the leader sends the assignment, and each member receives its part.
 
-use crate::api::context::Context;
-use crate::api::groups::only;
+use crate::handling::groups::only;
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;

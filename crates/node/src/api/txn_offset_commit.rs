@@ -2,11 +2,11 @@
 //!
 //! From v5 on, this request also adds the group's offsets to the transaction. Older producers have done that with AddOffsetsToTxn.
 
-use crate::api::context::Context;
-use crate::api::enlisting::{Ability, Writer, Written, enlist};
-use crate::api::groups::{Rows, only};
 use crate::coordinator::transactional::Within;
+use crate::handling::enlisting::{Ability, Writer, Written, enlist};
+use crate::handling::groups::{Rows, only};
 use crate::replication::transactions::Proof;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource};

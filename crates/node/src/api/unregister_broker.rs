@@ -1,7 +1,7 @@
 //! UnregisterBroker (key 64, v0): removes the registration of a broker that will not come back (KIP-500).
 
-use crate::api::context::{Context, Controlled};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, Controlled};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};

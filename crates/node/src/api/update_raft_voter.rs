@@ -3,9 +3,9 @@
 //! The only voter here is the leader itself, so no other node can send a valid request. Kafka's controller ends its process if another node sends
 //! this with the leader's id; this one refuses the request.
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::update_raft_voter_request::{KRaftVersionFeature, UpdateRaftVoterRequest};
 use ottla_schema::update_raft_voter_response::{CurrentLeader, UpdateRaftVoterResponse};

@@ -3,9 +3,9 @@
 //! This node is the only voter and always leads, so it grants no vote and names itself as the leader. A later epoch does not change that, because no
 //! node can win it without this vote.
 
-use crate::api::context::Context;
-use crate::api::quorum_requests;
+use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::vote_request;
 use ottla_schema::vote_request::VoteRequest;

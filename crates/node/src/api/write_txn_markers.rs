@@ -1,9 +1,9 @@
 //! WriteTxnMarkers (key 27, v1–2): a transaction coordinator ends a transaction by writing markers into the partitions that this broker leads.
 
-use crate::api::context::{Context, Handles};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
 use crate::replication::transactions::{Ending, Proof};
+use crate::session::context::{Context, Handles};
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::system::Instant;

@@ -1,9 +1,9 @@
 //! Applies changes of the cluster's metadata to this broker, before requests see the new metadata.
 
-use crate::api::context::Handles;
 use crate::broker::absolute;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::ImageListener;
+use crate::session::context::Handles;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery};

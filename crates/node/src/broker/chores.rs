@@ -1,6 +1,5 @@
 //! Starts the background tasks of a broker.
 
-use crate::api::context::Handles;
 use crate::api::write_txn_markers;
 use crate::broker::absolute;
 use crate::chores::lifecycle::Lifecycle;
@@ -8,6 +7,7 @@ use crate::chores::{cleaning, failures, flushing, housekeeping, isr, memory, pla
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
 use crate::coordinator::markers::Markers;
 use crate::replication::hosting::Hosting;
+use crate::session::context::Handles;
 use ottla_base::clock::milliseconds;
 use ottla_base::critical_task;
 use ottla_base::system::Tasks;

@@ -1,6 +1,5 @@
 //! Connects a node to its metadata log and its controller. Both are in this process if the node is a controller, else in another process.
 
-use crate::api::context::ControllerAt;
 use crate::broker::folders::Folders;
 use crate::broker::registering::controller_endpoints;
 use crate::broker::sockets::Bound;
@@ -11,6 +10,7 @@ use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::metadata_store::{MetadataStore, StoreSettings};
 use crate::quorum::remote_controller::{FORWARDING_PATIENCE, RemoteController};
 use crate::quorum::remote_log::{RemoteLog, RemoteSettings};
+use crate::session::context::ControllerAt;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;

@@ -4,7 +4,6 @@
 //! As in Kafka, a listener is identified by its name. An open listener keeps its address until the next start, and the registered endpoints of this
 //! broker do not change.
 
-use crate::api::context::Handles;
 use crate::broker::sockets;
 use crate::broker::sockets::Bound;
 use crate::monitoring::Connections;
@@ -14,6 +13,7 @@ use crate::net::connection::Limits;
 use crate::net::connection_limits::Quotas;
 use crate::net::listener::Listener;
 use crate::net::{connection_limits, listener};
+use crate::session::context::Handles;
 use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::critical_task;

@@ -1,10 +1,10 @@
 //! The HTTP listener for monitoring, if one is configured.
 
-use crate::api::context::Handles;
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, sockets};
 use crate::monitoring;
 use crate::monitoring::{Connections, Watched};
+use crate::session::context::Handles;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::HTTP_LISTENER;
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};

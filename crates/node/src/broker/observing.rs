@@ -3,11 +3,11 @@
 //! Opening the logs may take long after a crash. Meanwhile the broker is already registered with the controller, and a controller in the same process
 //! serves the other brokers.
 
-use crate::api::context::Handles;
 use crate::broker::Failure;
 use crate::broker::changes::Changed;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::Observer;
+use crate::session::context::Handles;
 use ottla_base::critical_task;
 use ottla_base::system;
 use ottla_decisions::metadata::Image;

@@ -1,10 +1,10 @@
 //! Registers this node with the controller: as a broker, and as a controller.
 
-use crate::api::context::Handles;
 use crate::broker::folders::Folders;
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, random};
 use crate::quorum::active_controller::QuorumHandle;
+use crate::session::context::Handles;
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;

@@ -1,7 +1,7 @@
 //! The sockets of a node. They are opened before anything else, so that a port in use ends the start at once.
 
-use crate::api::users;
 use crate::broker::Failure;
+use crate::session::users;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
 use ottla_base::system;

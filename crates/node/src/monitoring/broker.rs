@@ -1,11 +1,11 @@
 //! Metrics of a broker, with the names that Strimzi's rules give to Kafka's MBeans.
 
-use crate::api::logins::Counts;
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::replication::partition::Partition;
 use crate::replication::traffic::{Count, Traffic};
+use crate::session::logins::Counts;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata;
 use std::collections::BTreeMap;

@@ -1,9 +1,9 @@
 //! Metrics of the whole cluster, reported by its controller, and of the metadata quorum.
 
-use crate::api::context::ControllerAt;
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
+use crate::session::context::ControllerAt;
 use ottla_decisions::metadata::Image;
 use std::sync::atomic::Ordering;
 

@@ -1,11 +1,11 @@
 //! Metrics of the groups that this broker coordinates, with the names that Strimzi's Kafka Exporter uses.
 
-use crate::api::context::Context;
-use crate::api::peer::Peer;
 use crate::api::{list_groups, offset_fetch};
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
+use crate::session::context::Context;
+use crate::session::peer::Peer;
 use compact_str::CompactString;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::types::{Offset, PartitionId};

@@ -12,9 +12,9 @@ mod page;
 mod process;
 mod quotas;
 
-use crate::api::context::Handles;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
+use crate::session::context::Handles;
 use ottla_base::config::voters::Address;
 use ottla_base::locks::Mutex;
 use ottla_base::system;

@@ -1,8 +1,8 @@
 //! Metrics of clients with a quota. They have the names that the example rules of Prometheus's JMX exporter give to Kafka's MBeans.
 
-use crate::api::throttle::{Seen, Usage};
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
+use crate::session::throttle::{Seen, Usage};
 use ottla_base::clock::Uptime;
 use std::fmt::{Display, Write};
 

@@ -5,16 +5,17 @@
 //! responses to requests that arrived together are sent together, unless one of them has to wait for something.
 
 use crate::api;
-use crate::api::authentication::{Authentication, Heard, Session};
-use crate::api::context::Handles;
-use crate::api::peer::Peer;
-use crate::api::{Outcome, authentication, logins};
+use crate::api::Outcome;
 use crate::net::budget::Budget;
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::ConnectionSlot;
 use crate::net::later::Later;
 use crate::net::listener::Refused;
 use crate::net::{send, unread};
+use crate::session::authentication::{Authentication, Heard, Session};
+use crate::session::context::Handles;
+use crate::session::peer::Peer;
+use crate::session::{authentication, logins};
 use bytes::{Bytes, BytesMut};
 use ottla_base::system::Instant;
 use ottla_base::system::standard_error::caused_by;

@@ -1,12 +1,12 @@
 //! A listening socket and the connections that it accepted.
 
-use crate::api::context::Handles;
-use crate::api::logins::Outcome;
-use crate::api::peer::Peer;
 use crate::net::budget::Budget;
 use crate::net::buffers::Buffers;
 use crate::net::connection::{Connection, Limits};
 use crate::net::connection_limits::{ConnectionSlot, Quotas};
+use crate::session::context::Handles;
+use crate::session::logins::Outcome;
+use crate::session::peer::Peer;
 use ottla_base::locks::Mutex;
 use ottla_base::system::{Container, Instant, Tasks, TcpListener, TcpStream};
 use ottla_base::tls::Stream;

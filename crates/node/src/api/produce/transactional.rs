@@ -1,9 +1,9 @@
 //! Checks transactional batches in a Produce request. Requests without such batches skip all of this.
 
-use crate::api::context::Context;
-use crate::api::enlisting::{Ability, Writer, Written, enlist};
 use crate::api::produce::{PositionInRequest, Refusal, is_kept_from, meant};
+use crate::handling::enlisting::{Ability, Writer, Written, enlist};
 use crate::replication::transactions::Proof;
+use crate::session::context::Context;
 use compact_str::format_compact;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;

@@ -1,6 +1,6 @@
 //! Adds the current leader and its address to errors of a broker that does not lead a partition (KIP-951).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata::{Broker, Endpoint, Image};
 

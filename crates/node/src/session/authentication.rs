@@ -3,10 +3,10 @@
 //! The client may ask for the API versions first. Then it names a SASL mechanism and exchanges tokens.
 
 use crate::api;
-use crate::api::context::Handles;
-use crate::api::peer::Peer;
-use crate::api::users::UserDirectory;
 use crate::api::{Outcome, encoded};
+use crate::session::context::Handles;
+use crate::session::peer::Peer;
+use crate::session::users::UserDirectory;
 use bytes::{Bytes, BytesMut};
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::value::Value;

@@ -1,7 +1,7 @@
 //! The users who can log in on a listener, from its configuration and from the cluster's metadata.
 
-use crate::api::authentication::mechanisms;
-use crate::api::context::Handles;
+use crate::session::authentication::mechanisms;
+use crate::session::context::Handles;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::bearer::Tokens;
 use ottla_base::config::listener::mechanism_key;

@@ -1,6 +1,6 @@
 //! The client at the other end of a connection, and what this broker remembers of it.
 
-use crate::api::telemetry::Reporter;
+use crate::session::telemetry::Reporter;
 use ottla_base::clock::milliseconds;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::system::Container;

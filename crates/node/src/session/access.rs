@@ -2,8 +2,8 @@
 //!
 //! Without `authorizer.class.name` every client may do everything. Refusals are logged, as Kafka's `kafka.authorizer.logger` does.
 
-use crate::api::context::Context;
-use crate::api::peer::Peer;
+use crate::session::context::Context;
+use crate::session::peer::Peer;
 use ottla_base::system::standard_error::caused_by;
 use ottla_decisions::auth::authorizer::{Asker, Authorizer};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};

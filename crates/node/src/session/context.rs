@@ -1,10 +1,5 @@
 //! The context of a request: who sent it, and which services of this node its handler may use.
 
-use crate::api::access::Access;
-use crate::api::logins::Logins;
-use crate::api::peer::Peer;
-use crate::api::throttle::Usage;
-use crate::api::users;
 use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::producer_ids::ProducerIds;
@@ -17,6 +12,11 @@ use crate::quorum::remote_controller::{Asker, NotForwarded, RemoteController};
 use crate::replication::hosting::Hosting;
 use crate::replication::replicas::Replicas;
 use crate::replication::session::Sessions;
+use crate::session::access::Access;
+use crate::session::logins::Logins;
+use crate::session::peer::Peer;
+use crate::session::throttle::Usage;
+use crate::session::users;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::loggers::Loggers;

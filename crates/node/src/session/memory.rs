@@ -2,7 +2,7 @@
 //! response.
 
 use crate::api::LARGE_FRAME;
-use crate::api::peer::Peer;
+use crate::session::peer::Peer;
 use ottla_base::protocol::header::Prefix;
 use ottla_schema::Message;
 use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnRequest;

@@ -1,8 +1,8 @@
 //! Shared by CreateAcls, DescribeAcls and DeleteAcls.
 
 use crate::api::Reply;
-use crate::api::context::{Context, ControllerAt};
 use crate::quorum::active_controller::Stopped;
+use crate::session::context::{Context, ControllerAt};
 use compact_str::CompactString;
 use ottla_decisions::auth::filter::Filter;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};

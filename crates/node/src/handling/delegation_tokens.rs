@@ -1,6 +1,6 @@
 //! Shared by the four delegation token APIs (KIP-48).
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::protocol::principal::Principal;
 
 /// Timestamp in a response without a token.

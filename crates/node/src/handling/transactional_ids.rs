@@ -1,6 +1,6 @@
 //! Shared by the handlers for transactional producers.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, ProducerId};
 use ottla_decisions::transaction::{Command, Producer, Reply};
 

@@ -1,6 +1,6 @@
 //! Shared by AlterConfigs and IncrementalAlterConfigs: decides which resources this broker handles itself, and which go to the controller.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::ConfigError;
 use ottla_base::config::alter::Change;

@@ -1,9 +1,9 @@
 //! Shared by Produce and TxnOffsetCommit: before a transaction writes to a partition for the first time, the transaction's coordinator is asked
 //! whether the partition belongs to it (KIP-890).
 
-use crate::api::context::Context;
 use crate::replication::partition::Partition;
 use crate::replication::transactions::{Beginner, Proof};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::system::Instant;

@@ -2,7 +2,7 @@
 //!
 //! Kafka passes the metrics to a plugin. Without a plugin, Kafka does not advertise these APIs but still serves them, and so does this broker.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::config::alter::client_match;

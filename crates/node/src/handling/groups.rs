@@ -1,6 +1,6 @@
 //! Shared by the handlers for consumer groups: passes their commands to the coordinator of the group.
 
-use crate::api::context::Context;
+use crate::session::context::Context;
 use compact_str::format_compact;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::group::{Client, Command, Reply, VisibleTopics};
@@ -90,4 +90,4 @@ macro_rules! only {
     };
 }
 
-pub(super) use only;
+pub(crate) use only;

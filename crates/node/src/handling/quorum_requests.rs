@@ -1,7 +1,7 @@
 //! Shared by the handlers for the metadata quorum: checks of the cluster id, the sender and the epoch.
 
-use crate::api::context::{Context, ControllerAt};
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::session::context::{Context, ControllerAt};
 use compact_str::CompactString;
 use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Uuid};

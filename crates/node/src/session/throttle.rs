@@ -1,7 +1,7 @@
 //! Client quotas, as in Kafka (KIP-13, KIP-124, KIP-599). A client beyond its quota gets its response at once, with a throttle time. This broker does
 //! not read its connection for that time.
 
-use crate::api::context::{Context, Handles};
+use crate::session::context::{Context, Handles};
 use compact_str::CompactString;
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
