@@ -25,6 +25,7 @@ use crate::chores::lifecycle::{Lifecycle, NotRegistered, Timing};
 use crate::chores::placing;
 use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
+use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
@@ -428,6 +429,14 @@ fn handles(
     let transactions = TransactionCoordinators::new(config.node_id, replicas, published_too, current(), clock.clone());
     let transactions = Arc::new(transactions);
     let enlisting = Enlisting::new(config.node_id, published.clone(), current(), transactions.clone());
+    let groups = Arc::new(groups);
+    let markers = MarkerWriter {
+        replicas: hosting.replicas.clone(),
+        groups: groups.clone(),
+        published: published.clone(),
+        config: Box::new(current()),
+        clock: clock.clone(),
+    };
     Handles {
         node_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),
@@ -444,7 +453,8 @@ fn handles(
         live,
         controller,
         channel,
-        groups: Arc::new(groups),
+        groups,
+        markers: Arc::new(markers),
         transactions,
         enlisting,
         fresh_id: || Uuid::from_random(random()),

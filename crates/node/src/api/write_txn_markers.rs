@@ -1,22 +1,10 @@
 //! WriteTxnMarkers (key 27, v1–2): a transaction coordinator ends a transaction by writing markers into the partitions that this broker leads.
 
-use crate::replication::in_sync::Uncommitted;
-use crate::replication::partition::Partition;
-use crate::replication::transactions::{Ending, Proof};
-use crate::session::context::{Context, Handles};
-use compact_str::CompactString;
-use ottla_base::clock::milliseconds;
-use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
+use crate::coordinator::marker_writer::denied;
+use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_decisions::metadata::Image;
-use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WriteTxnMarkersRequest};
-use ottla_schema::write_txn_markers_response::{
-    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
-};
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
-use tokio::time::timeout_at;
+use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
 
 pub async fn handle(cx: &Context, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     // Administrators send this request to abort a hanging transaction, and need Alter. Other brokers need ClusterAction.
@@ -24,130 +12,8 @@ pub async fn handle(cx: &Context, request: WriteTxnMarkersRequest) -> WriteTxnMa
         cx.would_allow(Operation::Alter, Resource::Cluster) || cx.allows(Operation::ClusterAction, Resource::Cluster);
     if is_allowed {
         cx.peer.exempt();
-        write(&cx.handles, request).await
+        cx.handles.markers.write(request).await
     } else {
         denied(&request)
-    }
-}
-
-fn denied(request: &WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let mut ended = Ended::new();
-    for marker in &request.markers {
-        let of_producer = ended.entry(marker.producer_id).or_default();
-        for topic in &marker.topics {
-            let indexes = topic.partition_indexes.iter();
-            let of_topic = of_producer.entry(topic.name.clone()).or_default();
-            of_topic.extend(indexes.map(|index| (*index, ErrorCode::ClusterAuthorizationFailed)));
-        }
-    }
-    encode(ended)
-}
-
-/// Writes all markers first, then waits until all in-sync replicas have them.
-pub async fn write(handles: &Arc<Handles>, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let image = handles.image();
-    let patience = milliseconds(handles.config().request_timeout_ms());
-    let markers = request.markers.into_iter();
-    let written: Vec<_> = markers.map(|marker| append_all(handles, &image, marker)).collect();
-    let deadline = Instant::now() + patience;
-    let mut ended = Ended::new();
-    for (producer_id, topics) in written {
-        let of_producer = ended.entry(producer_id).or_default();
-        for (topic, partitions) in topics {
-            let of_topic = of_producer.entry(topic).or_default();
-            for (index, written) in partitions {
-                let is_known = timeout_at(deadline, committed(written)).await;
-                let error = is_known.unwrap_or(Err(ErrorCode::RequestTimedOut)).err();
-                of_topic.insert(index, error.unwrap_or(ErrorCode::None));
-            }
-        }
-    }
-    encode(ended)
-}
-
-/// Results by producer. A producer with several markers gets one row in the response.
-type Ended = BTreeMap<ProducerId, BTreeMap<CompactString, BTreeMap<PartitionId, ErrorCode>>>;
-
-fn encode(ended: Ended) -> WriteTxnMarkersResponse {
-    let partitions = |partitions: BTreeMap<PartitionId, ErrorCode>| {
-        let partitions = partitions.into_iter();
-        let partitions = partitions.map(|(partition_index, error)| WritableTxnMarkerPartitionResult {
-            partition_index,
-            error_code: error.code(),
-        });
-        partitions.collect()
-    };
-    let markers = ended.into_iter().map(|(producer_id, topics)| {
-        let topics = topics.into_iter().map(|(name, found)| WritableTxnMarkerTopicResult {
-            name,
-            partitions: partitions(found),
-        });
-        WritableTxnMarkerResult {
-            producer_id,
-            topics: topics.collect(),
-        }
-    });
-    WriteTxnMarkersResponse {
-        markers: markers.collect(),
-    }
-}
-
-/// The partition that a marker was written into, and what to wait for; `None` if there is nothing to wait for.
-type Written = Result<Option<(Arc<Partition>, Uncommitted)>, ErrorCode>;
-
-async fn committed(written: Written) -> Result<(), ErrorCode> {
-    match written? {
-        Some((partition, uncommitted)) => partition.committed(uncommitted).await,
-        None => Ok(()),
-    }
-}
-
-/// The results of one marker, by topic and partition.
-type OfMarker = Vec<(CompactString, Vec<(PartitionId, Written)>)>;
-
-/// Writes a marker into its partitions, in the order of the request. A partition that is named several times gets only one marker.
-fn append_all(handles: &Handles, image: &Image, marker: WritableTxnMarker) -> (ProducerId, OfMarker) {
-    let ending = Ending {
-        producer_id: marker.producer_id,
-        producer_epoch: marker.producer_epoch,
-        coordinator_epoch: marker.coordinator_epoch,
-        commit: marker.transaction_result,
-        transaction_version: marker.transaction_version.into(),
-        proof: Proof::Missing,
-    };
-    let mut seen = HashSet::new();
-    let topics = marker.topics.into_iter().map(|topic| {
-        let indexes = topic.partition_indexes.into_iter();
-        let new = indexes.filter(|index| seen.insert((topic.name.clone(), *index)));
-        let written = new.map(|index| (index, append(handles, image, &ending, &topic.name, index)));
-        let written = written.collect();
-        (topic.name, written)
-    });
-    (marker.producer_id, topics.collect())
-}
-
-fn append(handles: &Handles, image: &Image, ending: &Ending, topic: &str, index: PartitionId) -> Written {
-    let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    // This is also the error if another broker leads the partition. The coordinator then looks for the leader again.
-    let partition = handles.replicas.find(image, id, index);
-    let partition = partition.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
-    let uncommitted = if topic == handles.groups.topic() {
-        // The group coordinator has to learn whether the offsets in its partition were committed.
-        handles.groups.end_transaction(index, ending).map_err(of_partition)
-    } else {
-        let epoch = partition.role().leader_epoch;
-        let ended = partition.end_transaction(ending, epoch, handles.clock.now());
-        ended.map_err(|rejection| rejection.code)
-    };
-    Ok(uncommitted?.map(|uncommitted| (partition, uncommitted)))
-}
-
-/// Translates errors of the group coordinator into those that a transaction coordinator expects from a partition's leader.
-fn of_partition(error: ErrorCode) -> ErrorCode {
-    match error {
-        ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
-            ErrorCode::NotLeaderOrFollower
-        }
-        error => error,
     }
 }

@@ -1,6 +1,5 @@
 //! Starts the background tasks of a broker.
 
-use crate::api::write_txn_markers;
 use crate::broker::absolute;
 use crate::chores::lifecycle::Lifecycle;
 use crate::chores::{cleaning, failures, flushing, housekeeping, isr, memory, placing};
@@ -78,16 +77,13 @@ pub fn start(
 
 /// The task that sends transaction markers to partitions on this and other brokers.
 fn markers(handles: &Arc<Handles>) -> Markers {
-    let (here, configured) = (handles.clone(), handles.clone());
+    let configured = handles.clone();
     Markers {
         node_id: handles.node_id,
         transactions: handles.transactions.clone(),
         published: handles.published.clone(),
         config: Box::new(move || configured.config()),
-        write_here: Box::new(move |request| {
-            let here = here.clone();
-            Box::pin(async move { write_txn_markers::write(&here, request).await })
-        }),
+        here: handles.markers.clone(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Sends transaction markers to the leaders of the partitions (WriteTxnMarkers). One task per coordinator collects the markers that are due. Each broker gets
 //! one request at a time; markers for this broker are written without a connection.
 
+use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::observer::Published;
 use ottla_base::config::BrokerConfig;
@@ -10,12 +11,10 @@ use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_decisions::transaction::delivery::{Delivery, Parcel, Source};
 use ottla_decisions::transaction::{Command, Marker, MarkersWritten, Reply, delivery};
 use ottla_remote::peers::broker::RemoteBroker;
-use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::panic::resume_unwind;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -27,8 +26,6 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// Maximum number of marker lists from coordinators that wait to be processed.
 const QUEUE: usize = 64;
 
-type Writing = Pin<Box<dyn Future<Output = WriteTxnMarkersResponse> + Send>>;
-
 /// The background service that delivers transaction markers.
 pub struct Markers {
     pub node_id: NodeId,
@@ -36,7 +33,7 @@ pub struct Markers {
     pub published: Arc<Published>,
     pub config: Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
     /// Writes markers to the partitions that this broker leads.
-    pub write_here: Box<dyn Fn(WriteTxnMarkersRequest) -> Writing + Send + Sync>,
+    pub here: Arc<MarkerWriter>,
 }
 
 type Due = (Source, Vec<Marker>);
@@ -171,7 +168,7 @@ impl Markers {
     async fn ask(self: Arc<Self>, broker: NodeId, parcels: Vec<Parcel>, connection: Option<RemoteBroker>) -> Done {
         let request = delivery::request(&parcels);
         if broker == self.node_id {
-            let answer = (self.write_here)(request).await;
+            let answer = self.here.write(request).await;
             return Done::Asked(broker, parcels, Ok(answer), None);
         }
         let client_id = || format!("broker-{}-txn-marker-sender", self.node_id);

@@ -3,6 +3,7 @@
 pub mod enlisting;
 pub mod groups;
 pub mod hanging;
+pub mod marker_writer;
 pub mod markers;
 pub mod producer_ids;
 mod replaying;

@@ -2,6 +2,7 @@
 
 use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
+use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::active_controller::{QuorumHandle, Stopped, Undecided};
@@ -88,6 +89,7 @@ pub struct Handles {
     pub transactions: Arc<TransactionCoordinators>,
     /// Asks transaction coordinators, here or on other brokers, whether a partition belongs to a transaction (KIP-890).
     pub enlisting: Enlisting,
+    pub markers: Arc<MarkerWriter>,
     /// Returns a new random id.
     pub fresh_id: fn() -> Uuid,
     /// Number of unclean leader elections since this node started.
