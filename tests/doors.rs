@@ -27,7 +27,7 @@ const OPEN: &[&str] = &[
 ];
 
 const DOORS: &[(&str, &[&str])] = &[
-    ("net", &["api", "session"]),
+    ("net", &["api", "services", "session"]),
     (
         "api",
         &[
@@ -41,6 +41,7 @@ const DOORS: &[(&str, &[&str])] = &[
             "quorum",
             "quota",
             "replication",
+            "services",
             "session",
             "transaction",
         ],
@@ -48,30 +49,33 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "handling",
         &[
-            "api",
             "auth",
             "controller",
-            "group",
             "metadata",
             "protocol",
             "quorum",
             "replication",
+            "services",
             "session",
             "transaction",
         ],
     ),
     (
         "session",
+        &["auth", "controller", "group", "metadata", "protocol", "quorum", "quota"],
+    ),
+    (
+        "services",
         &[
-            "api",
             "auth",
             "controller",
             "coordinator",
+            "group",
             "metadata",
             "protocol",
             "quorum",
-            "quota",
             "replication",
+            "session",
         ],
     ),
     (
@@ -108,7 +112,15 @@ const DOORS: &[(&str, &[&str])] = &[
     ("local_cluster", &["format"]),
     (
         "monitoring",
-        &["api", "client", "metadata", "protocol", "replication", "session"],
+        &[
+            "client",
+            "group",
+            "metadata",
+            "protocol",
+            "replication",
+            "services",
+            "session",
+        ],
     ),
     ("client", &["peers", "protocol"]),
     (
@@ -179,6 +191,16 @@ fn no_allowed_import_is_unused() {
         for door in *doors {
             assert!(used[*room].contains(*door), "{room} does not use its door to {door}");
         }
+    }
+}
+
+#[test]
+fn allowed_imports_form_no_circle() {
+    let mut left: BTreeMap<&str, &[&str]> = DOORS.iter().copied().collect();
+    while !left.is_empty() {
+        let before = left.clone();
+        left.retain(|_, doors| doors.iter().any(|door| before.contains_key(door)));
+        assert!(left.len() < before.len(), "a circle among {:?}", left.keys());
     }
 }
 

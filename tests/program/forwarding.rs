@@ -9,7 +9,7 @@ use ottla_base::protocol::principal::Principal;
 use ottla_base::types::ErrorCode;
 use ottla_node::quorum::leader::Leader;
 use ottla_node::quorum::remote_controller::{Asker, NotForwarded, RemoteController};
-use ottla_node::session::context::Controlled;
+use ottla_node::services::Controlled;
 use ottla_schema::Message;
 use ottla_schema::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_schema::alter_configs_request::AlterConfigsRequest;

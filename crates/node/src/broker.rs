@@ -13,7 +13,7 @@ mod sockets;
 pub mod startup_lines;
 
 use crate::broker::announcing::Announcement;
-use crate::broker::cluster::{Cluster, Engine};
+use crate::broker::cluster::{Cluster, ClusterAccess, Engine};
 use crate::broker::folders::Folders;
 use crate::broker::listening::Listening;
 use crate::broker::monitoring_listener::Watching;
@@ -23,22 +23,17 @@ use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::StartupLines;
 use crate::chores::lifecycle::{Lifecycle, NotRegistered, Timing};
 use crate::chores::placing;
-use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
-use crate::coordinator::marker_writer::MarkerWriter;
-use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
 use crate::logging::Logging;
-use crate::quorum::controller_channel::ControllerChannel;
-use crate::quorum::metadata_log::MetadataLog;
-use crate::quorum::observer::{Observer, Published};
+use crate::quorum::observer::Observer;
 use crate::replication::hosting::Hosting;
 use crate::replication::session::Sessions;
-use crate::session::context::{ControllerAt, Handles};
+use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
 use crate::session::logins::Logins;
 use crate::session::throttle::Usage;
-use crate::session::users;
+use crate::session::users::UserSources;
 use ottla_base::clock::{SharedClock, SystemClock, milliseconds};
 use ottla_base::config::{BrokerConfig, LiveConfig};
 use ottla_base::protocol::features::Features;
@@ -136,7 +131,7 @@ struct Node {
     observing: Observing,
     fetchers: Arc<Fetchers>,
     engine: Engine,
-    handles: Arc<Handles>,
+    services: Arc<Services>,
 }
 
 /// The parts of a node that only a broker needs.
@@ -163,46 +158,48 @@ impl Node {
         let folders = Folders::open(&config, open_files.logs, clock.now())?;
         let ((config, folders, sockets), cluster) = start_cluster((config, folders, sockets), clock.clone()).await?;
         let timing = timing(&config);
-        let hosting = Arc::new(Hosting::new(config.node_id, folders.dirs.clone(), clock.clone()));
-        let (engine, log) = (cluster.engine, cluster.log);
-        let of_cluster = (log.clone(), cluster.controller, cluster.channel, clock.clone());
-        let handles = handles(&config, authorizer, logging, &folders, &hosting, of_cluster);
-        let handles = Arc::new(handles);
-        let mut observer = Observer::new(log);
+        let Cluster { access, engine } = cluster;
+        let process = Process {
+            clock,
+            fresh_id: || Uuid::from_random(random()),
+            loggers: Box::new(logging),
+        };
+        let services = Arc::new(services(&config, authorizer, process, &folders, access));
+        let mut observer = Observer::new(services.metadata.log.clone());
         let joining = async {
             let image = catch_up(&mut observer, timing.register_until).await?;
             if config.roles.broker {
-                name_unserved_features(&handles, &image);
+                name_unserved_features(&services, &image);
             }
-            let fetchers = Arc::new(fetchers(&handles));
-            let mut observing = Observing::start(observer, handles.clone(), fetchers.clone(), image.clone());
-            handles.published.wait_for(image.offset).await;
+            let fetchers = Arc::new(fetchers(&services));
+            let mut observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone());
+            services.metadata.published.wait_for(image.offset).await;
             if lacks_keys {
-                read_stores(&handles.config())?;
+                read_stores(&services.metadata.config())?;
             }
             // Register the controller before clients are served, so that they find it in the metadata.
             if let Engine::Leads(quorum) = &engine
                 && let Some(offset) = register_controller(&quorum.handle(), &config).await
             {
-                handles.published.wait_for(offset).await;
+                services.metadata.published.wait_for(offset).await;
             }
-            let config = handles.config();
+            let config = services.metadata.config();
             let sockets = sockets::follow(sockets, &config);
             let announcement = Announcement::new(&config, &sockets, startup_lines);
             let own = monitoring_listener::own_address(&config, &sockets);
-            let request = || registration(&config, &handles, &folders, &sockets);
+            let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request).transpose()?;
             let (of_controller, of_broker) = sockets.into_iter().partition(|bound| bound.controller);
             // The controller's listener opens first, because other brokers need the controller even if the logs of this broker take long to open.
-            let listening = Listening::start(of_controller, &handles, open_files.connections).await;
-            let watching = watchers.map(|socket| Watching::start(socket, &handles, listening.connections(), own));
+            let listening = Listening::start(of_controller, &services, open_files.connections).await;
+            let watching = watchers.map(|socket| Watching::start(socket, &services, listening.connections(), own));
             let broker = match request {
-                Some(request) => Some(Broker::start(request, timing, &handles, &mut observing, &fetchers).await?),
+                Some(request) => Some(Broker::start(request, timing, &services, &mut observing, &fetchers).await?),
                 None => None,
             };
             listening.serve_clients(of_broker).await;
             watching.iter().for_each(|watching| watching.is_open(true));
-            announcement.say(handles.clock.now());
+            announcement.say(services.process.clock.now());
             Ok((listening, watching, broker, observing, fetchers))
         };
         // The metadata log is watched meanwhile: if it failed, `joining` would wait forever.
@@ -218,7 +215,7 @@ impl Node {
             observing,
             fetchers,
             engine,
-            handles,
+            services,
         })
     }
 
@@ -232,7 +229,7 @@ impl Node {
 
     /// Leaves the cluster, closes the listeners, flushes all logs and writes the clean shutdown file.
     async fn stop(self) {
-        let config = self.handles.config();
+        let config = self.services.metadata.config();
         self.watching.iter().for_each(|watching| watching.is_open(false));
         let epoch = match self.broker {
             Some(broker) => Some(broker.stop(config.controlled_shutdown_enable()).await),
@@ -249,7 +246,10 @@ impl Node {
         self.fetchers.stop().await;
         self.engine.stop().await;
         let Some(epoch) = epoch else { return };
-        let (dirs, now) = (self.handles.hosting.dirs.clone(), self.handles.clock.now());
+        let (dirs, now) = (
+            self.services.partitions.hosting.dirs.clone(),
+            self.services.process.clock.now(),
+        );
         let closed = system::spawn_blocking(move || dirs.close_clean(epoch, config.recovery_threads(), now));
         for failed in closed.await.unwrap_or_default() {
             error!(
@@ -266,37 +266,44 @@ impl Broker {
     async fn start(
         request: BrokerRegistrationRequest,
         timing: Timing,
-        handles: &Arc<Handles>,
+        services: &Arc<Services>,
         observing: &mut Observing,
         fetchers: &Fetchers,
     ) -> Result<Broker, Failure> {
-        let config = handles.config();
+        let config = services.metadata.config();
         let lifecycle = Lifecycle::start(
             request.clone(),
             timing,
-            handles.channel.clone(),
-            handles.published.clone(),
+            services.controller.channel.clone(),
+            services.metadata.published.clone(),
         );
-        let lifecycle = lifecycle.await.map_err(|refused| refusal(refused, &config, handles))?;
+        let lifecycle = lifecycle.await.map_err(|refused| refusal(refused, &config, services))?;
         observing.hosts().await?;
-        let hanging = chores::hanging(handles).find();
+        let hanging = chores::hanging(services).find();
         let lifecycle = Arc::new(lifecycle);
-        join(&lifecycle, &request.log_dirs, handles, fetchers).await?;
+        join(&lifecycle, &request.log_dirs, services, fetchers).await?;
         // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as they can connect.
         let serves = |image: &Image| image.broker(config.node_id).filter(|broker| !broker.fenced).map(drop);
-        if !lifecycle.ready().await || handles.published.wait_until(serves).await.is_none() {
+        if !lifecycle.ready().await || services.metadata.published.wait_until(serves).await.is_none() {
             return Err("the controller stopped before this broker was ready".into());
         }
         let (stop_chores, ending) = watch::channel(false);
         let cut_off = Arc::new(Notify::new());
-        let chores = chores::start(&handles.hosting, handles, &lifecycle, ending, cut_off.clone(), hanging);
+        let chores = chores::start(
+            &services.partitions.hosting,
+            services,
+            &lifecycle,
+            ending,
+            cut_off.clone(),
+            hanging,
+        );
         Ok(Broker {
             lifecycle,
             stop_chores,
             chores,
             cut_off,
-            groups: handles.groups.clone(),
-            transactions: handles.transactions.clone(),
+            groups: services.coordinators.groups.clone(),
+            transactions: services.coordinators.transactions.clone(),
         })
     }
 
@@ -321,40 +328,50 @@ impl Broker {
 }
 
 /// Warns about features that the cluster has finalized at a level that this broker does not support.
-fn name_unserved_features(handles: &Handles, image: &Image) {
+fn name_unserved_features(services: &Services, image: &Image) {
     let finalized = image.features().map(|(name, level)| (name.as_str(), level));
-    if let Some(line) = handles.features.not_served(finalized) {
+    if let Some(line) = services.metadata.features.not_served(finalized) {
         warn!("{line}");
     }
 }
 
 /// Reports failed and cordoned log dirs to the controller, and starts to replicate from other brokers. `log_dirs` are the ids that were registered.
-async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], handles: &Handles, fetchers: &Fetchers) -> Result<(), Failure> {
+async fn join(
+    lifecycle: &Lifecycle,
+    log_dirs: &[Uuid],
+    services: &Services,
+    fetchers: &Fetchers,
+) -> Result<(), Failure> {
     // The next heartbeat reports them to the controller. The start does not wait for it.
-    let failed = registering::failed_since(log_dirs, handles);
+    let failed = registering::failed_since(log_dirs, services);
     if !failed.is_empty() {
         drop(lifecycle.directories_failed(&failed));
     }
-    lifecycle.directories_cordoned(handles.hosting.dirs.cordoned_ids());
+    lifecycle.directories_cordoned(services.partitions.hosting.dirs.cordoned_ids());
     // A follower with missing records reports them to its leader only if it cannot be elected. That depends on how the controller has handled this
     // registration, so the metadata must include the registration first. The broker epoch is the offset of that record.
-    if !handles.published.wait_for(lifecycle.broker_epoch()).await {
+    if !services.metadata.published.wait_for(lifecycle.broker_epoch()).await {
         return Err("the metadata log ended before this broker was ready".into());
     }
-    handles.hosting.joined(&handles.image());
+    services.partitions.hosting.joined(&services.metadata.image());
     fetchers.begin(lifecycle.shared_epoch());
-    placing::tell_before_leading(&handles.hosting, &handles.published, &*handles.channel).await;
+    placing::tell_before_leading(
+        &services.partitions.hosting,
+        &services.metadata.published,
+        &*services.controller.channel,
+    )
+    .await;
     Ok(())
 }
 
 /// Why this broker cannot join, and what to do about it.
-fn refusal(refused: NotRegistered, config: &BrokerConfig, handles: &Handles) -> Failure {
-    let image = handles.image();
+fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -> Failure {
+    let image = services.metadata.image();
     let finalized = image.features().map(|(name, level)| (name.as_str(), level));
     let advice = match (refused, config.quorum_addresses().first()) {
         (NotRegistered::Unsupported, Some(controller)) => {
             let controller = format!("{}:{}", controller.host, controller.port);
-            handles.features.how_to_join(finalized, &controller)
+            services.metadata.features.how_to_join(finalized, &controller)
         }
         _ => None,
     };
@@ -399,78 +416,56 @@ async fn catch_up(observer: &mut Observer, until: Instant) -> Result<Arc<Image>,
     }
 }
 
-/// The access to the cluster's metadata and controller that `handles` needs, and the clock.
-type ClusterAccess = (
-    Arc<dyn MetadataLog>,
-    ControllerAt,
-    Arc<dyn ControllerChannel>,
-    SharedClock,
-);
-
 /// Creates the services that request handlers use.
-fn handles(
+fn services(
     config: &BrokerConfig,
     authorizer: Option<Authorizer>,
-    logging: Logging,
+    process: Process,
     folders: &Folders,
-    hosting: &Arc<Hosting>,
-    (log, controller, channel, clock): ClusterAccess,
-) -> Handles {
-    let slots = usize::try_from(config.max_fetch_sessions()).unwrap_or(0);
-    let published = Arc::new(Published::default());
-    let live = watch::Sender::new(Arc::new(LiveConfig::new(config.clone())));
-    let current = || {
-        let live = live.subscribe();
-        move || live.borrow().current().clone()
-    };
-    let (replicas, published_too) = (hosting.replicas.clone(), published.clone());
-    let groups = GroupCoordinators::new(config.node_id, replicas, published_too, current(), clock.clone());
-    let (replicas, published_too) = (hosting.replicas.clone(), published.clone());
-    let transactions = TransactionCoordinators::new(config.node_id, replicas, published_too, current(), clock.clone());
-    let transactions = Arc::new(transactions);
-    let enlisting = Enlisting::new(config.node_id, published.clone(), current(), transactions.clone());
-    let groups = Arc::new(groups);
-    let markers = MarkerWriter {
-        replicas: hosting.replicas.clone(),
-        groups: groups.clone(),
-        published: published.clone(),
-        config: Box::new(current()),
-        clock: clock.clone(),
-    };
-    Handles {
+    cluster: ClusterAccess,
+) -> Services {
+    let clock = process.clock.clone();
+    let hosting = Arc::new(Hosting::new(config.node_id, folders.dirs.clone(), clock.clone()));
+    let metadata = Arc::new(Metadata {
         node_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),
-        clock,
         features: Features::new(config),
-        authorizer: authorizer.map(Arc::new),
-        log,
-        replicas: hosting.replicas.clone(),
-        hosting: hosting.clone(),
-        sessions: Sessions::new(slots, STALE_SESSION_MS),
-        producer_ids: ProducerIds::default(),
-        loggers: Box::new(logging),
-        published,
-        live,
-        controller,
-        channel,
-        groups,
-        markers: Arc::new(markers),
-        transactions,
-        enlisting,
-        fresh_id: || Uuid::from_random(random()),
+        log: cluster.log,
+        published: Arc::default(),
+        live: watch::Sender::new(Arc::new(LiveConfig::new(config.clone()))),
         unclean_elections: AtomicU64::new(0),
-        session_seed: AtomicU64::new(u64::from_be_bytes(random())),
-        usage: Usage::new(config),
+    });
+    let coordinators = Coordination::new(&metadata, &hosting.replicas, cluster.channel.clone(), &clock);
+    let security = ClientSecurity {
+        authorizer: authorizer.map(Arc::new),
+        users: UserSources::new(metadata.live.subscribe(), metadata.published.clone(), clock.clone()),
         logins: Logins::default(),
-        read_logins: users::Read::default(),
+        usage: Arc::new(Usage::new(config, metadata.published.clone(), clock.clone())),
+    };
+    let slots = usize::try_from(config.max_fetch_sessions()).unwrap_or(0);
+    let partitions = Partitions {
+        replicas: hosting.replicas.clone(),
+        hosting,
+        sessions: Sessions::new(slots, STALE_SESSION_MS),
+        session_seed: AtomicU64::new(u64::from_be_bytes(random())),
+        clock,
+    };
+    Services {
+        process,
+        controller: ControllerAccess::new(cluster.controller, cluster.channel, metadata.clone()),
+        metadata,
+        partitions,
+        coordinators,
+        security,
     }
 }
 
-fn fetchers(handles: &Arc<Handles>) -> Fetchers {
-    let live = handles.live.subscribe();
-    Fetchers::new(&handles.hosting, handles.clock.clone(), move || {
-        live.borrow().current().clone()
-    })
+fn fetchers(services: &Services) -> Fetchers {
+    Fetchers::new(
+        &services.partitions.hosting,
+        services.process.clock.clone(),
+        services.metadata.config_source(),
+    )
 }
 
 /// What a node has opened before it knows the state of its cluster.

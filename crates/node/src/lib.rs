@@ -24,4 +24,6 @@ pub mod net;
 pub mod quorum;
 pub mod replication;
 #[cfg(not(feature = "schedules"))]
+pub mod services;
+#[cfg(not(feature = "schedules"))]
 pub mod session;

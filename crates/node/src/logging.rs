@@ -96,7 +96,7 @@ const DECISIONS: &str = "group";
 /// The module that handles requests.
 const API: &str = "api";
 /// Modules that also work on requests. They have no loggers of their own, and use the level of `API`.
-const BESIDE_API: &[&str] = &["handling", "session"];
+const BESIDE_API: &[&str] = &["handling", "services", "session"];
 
 /// Stands for all modules of this program.
 const ALL: &str = "";

@@ -1,7 +1,8 @@
 //! AddOffsetsToTxn (key 25, v0–4): adds a group to a transaction before its offsets are committed there.
 
-use crate::api::find_coordinator::image_with;
+use crate::handling::creatable::image_with;
 use crate::handling::transactional_ids::as_known;
+use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -12,8 +13,14 @@ use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPa
 
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 
-pub async fn handle(cx: &Context, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
-    let error = add(cx, request).await;
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    coordinators: &Coordination,
+    request: AddOffsetsToTxnRequest,
+) -> AddOffsetsToTxnResponse {
+    let error = add(cx, metadata, controller, coordinators, request).await;
     AddOffsetsToTxnResponse {
         error_code: as_known(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED).code(),
         ..AddOffsetsToTxnResponse::default()
@@ -21,15 +28,21 @@ pub async fn handle(cx: &Context, request: AddOffsetsToTxnRequest) -> AddOffsets
 }
 
 /// Adds the partition of the internal topic that stores the group's offsets, like any other partition.
-async fn add(cx: &Context, request: AddOffsetsToTxnRequest) -> ErrorCode {
+async fn add(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    coordinators: &Coordination,
+    request: AddOffsetsToTxnRequest,
+) -> ErrorCode {
     if !cx.allows(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
         return ErrorCode::TransactionalIdAuthorizationFailed;
     }
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return ErrorCode::GroupAuthorizationFailed;
     }
-    let groups = &cx.handles.groups;
-    let image = image_with(cx, groups.topic()).await;
+    let groups = &coordinators.groups;
+    let image = image_with(cx, metadata, controller, groups.topic()).await;
     let Some(partition) = groups.partition_of(&image, &request.group_id) else {
         return ErrorCode::CoordinatorNotAvailable;
     };
@@ -43,8 +56,8 @@ async fn add(cx: &Context, request: AddOffsetsToTxnRequest) -> ErrorCode {
             partitions: vec![partition],
         }],
     };
-    let coordinators = &cx.handles.transactions;
-    let result = coordinators.add_partitions_as(&image, transaction, SHARED_EPOCH).await;
+    let transactions = &coordinators.transactions;
+    let result = transactions.add_partitions_as(&image, transaction, SHARED_EPOCH).await;
     let mut results = result
         .topic_results
         .iter()

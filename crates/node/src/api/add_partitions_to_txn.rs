@@ -5,6 +5,7 @@
 
 use crate::coordinator::transactions::{failed, refused};
 use crate::handling::transactional_ids::as_known;
+use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::protocol::topics;
 use ottla_base::system::Tasks;
@@ -27,15 +28,20 @@ const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 /// Maximum number of transactions that are handled at the same time.
 const MOST_AT_ONCE: usize = 100;
 
-pub async fn handle(cx: &Context, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
-    let image = cx.handles.image();
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: AddPartitionsToTxnRequest,
+) -> AddPartitionsToTxnResponse {
+    let image = metadata.image();
     if cx.prefix.version >= FIRST_OF_BROKERS {
         if !cx.allows(Operation::ClusterAction, Resource::Cluster) {
             return AddPartitionsToTxnResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
         }
         cx.peer.exempt();
         return AddPartitionsToTxnResponse {
-            results_by_transaction: add_all(cx, &image, request.transactions).await,
+            results_by_transaction: add_all(coordinators, &image, request.transactions).await,
             ..AddPartitionsToTxnResponse::default()
         };
     }
@@ -63,8 +69,8 @@ pub async fn handle(cx: &Context, request: AddPartitionsToTxnRequest) -> AddPart
     let result = match result {
         Some(result) => result,
         None => {
-            let coordinators = &cx.handles.transactions;
-            coordinators.add_partitions_as(&image, transaction, SHARED_EPOCH).await
+            let transactions = &coordinators.transactions;
+            transactions.add_partitions_as(&image, transaction, SHARED_EPOCH).await
         }
     };
     let mut results = result.topic_results;
@@ -79,13 +85,13 @@ pub async fn handle(cx: &Context, request: AddPartitionsToTxnRequest) -> AddPart
 
 /// Handles the transactions concurrently. Each waits until its own change is committed, but not for the others.
 async fn add_all(
-    cx: &Context,
+    coordinators: &Coordination,
     image: &Arc<Image>,
     transactions: Vec<AddPartitionsToTxnTransaction>,
 ) -> Vec<AddPartitionsToTxnResult> {
     let (mut adding, mut results) = (Tasks::new(), Vec::with_capacity(transactions.len()));
     for transaction in transactions {
-        let (coordinators, image) = (cx.handles.transactions.clone(), image.clone());
+        let (coordinators, image) = (coordinators.transactions.clone(), image.clone());
         adding.spawn(async move { coordinators.add_partitions(&image, transaction).await });
         if adding.len() >= MOST_AT_ONCE {
             results.extend(adding.join_next().await.and_then(Result::ok));

@@ -5,6 +5,7 @@
 use crate::handling::quorum_requests;
 use crate::handling::quorum_requests::Change;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
@@ -12,10 +13,14 @@ use ottla_decisions::controller::Refusal;
 use ottla_schema::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use ottla_schema::add_raft_voter_response::AddRaftVoterResponse;
 
-pub async fn handle(cx: &Context, request: AddRaftVoterRequest) -> Result<AddRaftVoterResponse, Stopped> {
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: AddRaftVoterRequest,
+) -> Result<AddRaftVoterResponse, Stopped> {
     let refuse = |error| refused(Refusal::plain(error));
     let answer = |quorum: &QuorumHandle| refused(why_not(quorum, &request));
-    quorum_requests::ask(cx, &request, Operation::Alter, refuse, answer).await
+    quorum_requests::ask(cx, controller, &request, Operation::Alter, refuse, answer).await
 }
 
 fn refused(refusal: Refusal) -> AddRaftVoterResponse {

@@ -2,12 +2,17 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
 
-pub async fn handle(cx: &Context, request: AllocateProducerIdsRequest) -> Result<AllocateProducerIdsResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    _: &Context,
+    controller: &ControllerAccess,
+    request: AllocateProducerIdsRequest,
+) -> Result<AllocateProducerIdsResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     let broker = request.broker_id;
     let allocate = quorum.judge(move |controller, _| controller.allocate_producer_ids(&request));
     let allocated = allocate.await?;

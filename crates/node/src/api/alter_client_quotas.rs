@@ -1,7 +1,8 @@
 //! AlterClientQuotas (key 49, v0–1): changes the quotas of users, client ids and addresses (KIP-546).
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -9,8 +10,12 @@ use ottla_schema::alter_client_quotas_request;
 use ottla_schema::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_schema::alter_client_quotas_response::{AlterClientQuotasResponse, EntityData, EntryData};
 
-pub async fn handle(cx: &Context, request: AlterClientQuotasRequest) -> Result<AlterClientQuotasResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: AlterClientQuotasRequest,
+) -> Result<AlterClientQuotasResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for AlterClientQuotasRequest {

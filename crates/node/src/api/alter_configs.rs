@@ -2,7 +2,8 @@
 
 use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess, Metadata};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation};
 use ottla_base::config::{Properties, alter};
@@ -13,25 +14,34 @@ use ottla_decisions::metadata::ResourceKind;
 use ottla_schema::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use ottla_schema::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
 
-pub async fn handle(cx: &Context, request: AlterConfigsRequest) -> Result<AlterConfigsResponse, Stopped> {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    request: AlterConfigsRequest,
+) -> Result<AlterConfigsResponse, Stopped> {
     if cx.peer.controller {
-        return cx.control(request).await;
+        return controller.control(cx, request).await;
     }
     let validate_only = request.validate_only;
     let (verdicts, resources) = judge_all(
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
-        |resource| judge(cx, resource),
+        |resource| judge(cx, metadata, resource),
     );
     let decided = if resources.is_empty() {
         Vec::new()
     } else {
-        cx.control(AlterConfigsRequest {
-            resources,
-            validate_only,
-        })
-        .await?
-        .responses
+        controller
+            .control(
+                cx,
+                AlterConfigsRequest {
+                    resources,
+                    validate_only,
+                },
+            )
+            .await?
+            .responses
     };
     let responses = answer_all(
         request.resources,
@@ -50,7 +60,7 @@ pub async fn handle(cx: &Context, request: AlterConfigsRequest) -> Result<AlterC
     })
 }
 
-fn judge(cx: &Context, resource: &AlterConfigsResource) -> Verdict {
+fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> Verdict {
     let changes: Vec<Change> = resource
         .configs
         .iter()
@@ -71,7 +81,7 @@ fn judge(cx: &Context, resource: &AlterConfigsResource) -> Verdict {
             let values: Properties = values.collect();
             let name = &resource.resource_name;
             judge_broker(cx, &changes, || {
-                alter::check_broker_replacement(&cx.handles.live(), name, &values)
+                alter::check_broker_replacement(&metadata.live(), name, &values)
             })
         }
         // Log levels can only be changed with IncrementalAlterConfigs.

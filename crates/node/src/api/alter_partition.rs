@@ -2,12 +2,17 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_schema::alter_partition_request::AlterPartitionRequest;
 use ottla_schema::alter_partition_response::AlterPartitionResponse;
 
-pub async fn handle(cx: &Context, request: AlterPartitionRequest) -> Result<AlterPartitionResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: AlterPartitionRequest,
+) -> Result<AlterPartitionResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     let broker = request.broker_id;
     let version = cx.prefix.version;
     let alter = quorum.judge(move |controller, _| controller.alter_partition(version, &request));

@@ -1,7 +1,8 @@
 //! AlterPartitionReassignments (key 45, v0–1): starts to move partitions to other brokers, or cancels such a move (KIP-455).
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -12,9 +13,10 @@ use ottla_schema::alter_partition_reassignments_response::{
 
 pub async fn handle(
     cx: &Context,
+    controller: &ControllerAccess,
     request: AlterPartitionReassignmentsRequest,
 ) -> Result<AlterPartitionReassignmentsResponse, Stopped> {
-    cx.control(request).await
+    controller.control(cx, request).await
 }
 
 impl Controlled for AlterPartitionReassignmentsRequest {

@@ -1,5 +1,6 @@
 //! AlterReplicaLogDirs (key 34, v1–2): moves partitions to other log dirs of this broker (KIP-113).
 
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use ottla_base::blocking::may_take_long;
 use ottla_base::types::ErrorCode;
@@ -12,7 +13,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use tokio::task::yield_now;
 
-pub async fn handle(cx: &Context, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
     let is_allowed = cx.allows(Operation::Alter, Resource::Cluster);
     // If the request names a partition several times, the last log dir counts.
     let mut wanted: BTreeMap<(&str, i32), &str> = BTreeMap::new();
@@ -25,7 +31,7 @@ pub async fn handle(cx: &Context, request: AlterReplicaLogDirsRequest) -> AlterR
     let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
     for ((topic, partition_index), path) in wanted {
         let error = if is_allowed {
-            may_take_long(|| begin(cx, Path::new(path), topic, partition_index)).err()
+            may_take_long(|| begin(metadata, partitions, Path::new(path), topic, partition_index)).err()
         } else {
             Some(ErrorCode::ClusterAuthorizationFailed)
         };
@@ -49,17 +55,23 @@ pub async fn handle(cx: &Context, request: AlterReplicaLogDirsRequest) -> AlterR
     }
 }
 
-fn begin(cx: &Context, path: &Path, topic: &str, partition: i32) -> Result<(), ErrorCode> {
-    let hosting = &cx.handles.hosting;
-    let begun = hosting.begin_move(topic, partition, path, cx.handles.clock.now());
+fn begin(
+    metadata: &Metadata,
+    partitions: &Partitions,
+    path: &Path,
+    topic: &str,
+    partition: i32,
+) -> Result<(), ErrorCode> {
+    let hosting = &partitions.hosting;
+    let begun = hosting.begin_move(topic, partition, path, partitions.clock.now());
     begun.map_err(|rejection| match rejection.code {
-        ErrorCode::ReplicaNotAvailable if !is_known(cx, topic, partition) => ErrorCode::UnknownTopicOrPartition,
+        ErrorCode::ReplicaNotAvailable if !is_known(metadata, topic, partition) => ErrorCode::UnknownTopicOrPartition,
         code => code,
     })
 }
 
-fn is_known(cx: &Context, topic: &str, partition: i32) -> bool {
-    let image = cx.handles.image();
+fn is_known(metadata: &Metadata, topic: &str, partition: i32) -> bool {
+    let image = metadata.image();
     image
         .topic(topic)
         .is_some_and(|topic| topic.partition(partition).is_some())

@@ -1,7 +1,8 @@
 //! AlterUserScramCredentials (key 51, v0): sets or deletes SCRAM credentials. The client sends salted passwords (KIP-554).
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -13,9 +14,10 @@ use std::collections::BTreeSet;
 
 pub async fn handle(
     cx: &Context,
+    controller: &ControllerAccess,
     request: AlterUserScramCredentialsRequest,
 ) -> Result<AlterUserScramCredentialsResponse, Stopped> {
-    cx.control(request).await
+    controller.control(cx, request).await
 }
 
 impl Controlled for AlterUserScramCredentialsRequest {

@@ -4,15 +4,22 @@
 //! version.
 
 use crate::api::envelope::FORWARDABLE;
-use crate::api::{APIS, IntoOutcome, Outcome, UNADVERTISED};
-use crate::session::context::{Context, ControllerAt};
+use crate::api::{APIS, IntoOutcome, UNADVERTISED};
+use crate::services::{ControllerAccess, ControllerAt, Metadata};
+use crate::session::context::Context;
+use crate::session::outcome::Outcome;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::metadata::feature;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::api_versions_response::{ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey};
 
-pub async fn handle(cx: &Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let version = cx.prefix.version;
     let names = [&request.client_software_name, &request.client_software_version];
     if version >= 3 && !names.into_iter().all(|name| is_software_name(name)) {
@@ -26,15 +33,14 @@ pub async fn handle(cx: &Context, request: ApiVersionsRequest) -> ApiVersionsRes
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         cx.peer.reporter.name_software(name, version);
     }
-    let image = cx.handles.image();
-    let supported = cx
-        .handles
+    let image = metadata.image();
+    let supported = metadata
         .features
         .supported()
         .iter()
         .filter(|feature| version >= 4 || feature.lowest > 0);
     // `kraft.version` is stored by the quorum itself, so the image does not contain it.
-    let quorum = (feature::KRAFT_VERSION.into(), cx.handles.log.kraft_version());
+    let quorum = (feature::KRAFT_VERSION.into(), metadata.log.kraft_version());
     let levels = image
         .features()
         .map(|(name, level)| (name.clone(), level))
@@ -47,7 +53,7 @@ pub async fn handle(cx: &Context, request: ApiVersionsRequest) -> ApiVersionsRes
             min_version_level: level,
         });
     ApiVersionsResponse {
-        api_keys: api_keys(cx),
+        api_keys: api_keys(cx, metadata, controller),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {
                 name: feature.name.into(),
@@ -61,13 +67,13 @@ pub async fn handle(cx: &Context, request: ApiVersionsRequest) -> ApiVersionsRes
     }
 }
 
-fn api_keys(cx: &Context) -> Vec<ApiVersion> {
+fn api_keys(cx: &Context, metadata: &Metadata, controller: &ControllerAccess) -> Vec<ApiVersion> {
     let served = APIS
         .iter()
         .filter(|api| api.is_on(cx.peer.controller) && !UNADVERTISED.contains(&api.key));
     let told = served.filter_map(|api| {
-        let own = api.versions(&cx.handles);
-        let (min_version, max_version) = match &cx.handles.controller {
+        let own = api.versions(metadata);
+        let (min_version, max_version) = match &controller.at {
             // Forwarded requests must also be understood by the controller.
             ControllerAt::Elsewhere(remote) if FORWARDABLE.contains(&api.key) => {
                 remote.common_versions(api.key, own)?

@@ -2,15 +2,17 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 
 pub async fn handle(
-    cx: &Context,
+    _: &Context,
+    controller: &ControllerAccess,
     request: AssignReplicasToDirsRequest,
 ) -> Result<AssignReplicasToDirsResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+    let quorum = quorum_requests::led(controller)?;
     let broker = request.broker_id;
     let assign = quorum.judge(move |controller, _| controller.assign_replicas_to_dirs(&request));
     let assigned = assign.await?;

@@ -4,14 +4,19 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::begin_quorum_epoch_request as begin;
 use ottla_schema::begin_quorum_epoch_request::BeginQuorumEpochRequest;
 use ottla_schema::begin_quorum_epoch_response::{BeginQuorumEpochResponse, NodeEndpoint, PartitionData, TopicData};
 
-pub async fn handle(cx: &Context, request: BeginQuorumEpochRequest) -> Result<BeginQuorumEpochResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: BeginQuorumEpochRequest,
+) -> Result<BeginQuorumEpochResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     if quorum_requests::is_other_cluster(quorum, request.cluster_id.as_ref()) {
         return Ok(refused(ErrorCode::InconsistentClusterId));
     }

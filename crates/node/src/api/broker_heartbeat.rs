@@ -2,12 +2,17 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
 
-pub async fn handle(cx: &Context, request: BrokerHeartbeatRequest) -> Result<BrokerHeartbeatResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    _: &Context,
+    controller: &ControllerAccess,
+    request: BrokerHeartbeatRequest,
+) -> Result<BrokerHeartbeatResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     let broker = request.broker_id;
     let heard = quorum.heartbeat(request).await?;
     Ok(heard.unwrap_or_else(|refusal| {

@@ -2,12 +2,17 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
 
-pub async fn handle(cx: &Context, request: BrokerRegistrationRequest) -> Result<BrokerRegistrationResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: BrokerRegistrationRequest,
+) -> Result<BrokerRegistrationResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     let broker = request.broker_id;
     let version = cx.prefix.version;
     let register = quorum.judge(move |controller, moment| controller.register_broker(moment, version, &request, false));

@@ -1,8 +1,8 @@
 //! ConsumerGroupDescribe (key 69, v0–1): describes groups that use the consumer protocol, with the current and the target assignment of each member
 //! (KIP-848).
 
-use crate::handling::groups::only;
 use crate::handling::once::each_once;
+use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -11,9 +11,14 @@ use ottla_schema::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_schema::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
 use std::collections::BTreeSet;
 
-pub async fn handle(cx: &Context, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
     let (mut groups, mut described_groups) = (Vec::new(), Vec::new());
-    let is_served = cx.has_consumer_protocol();
+    let is_served = metadata.has_consumer_protocol();
     for group_id in each_once(request.group_ids) {
         if is_served && !cx.allows(Operation::Describe, Resource::Group(&group_id)) {
             groups.push(DescribedGroup {
@@ -25,7 +30,7 @@ pub async fn handle(cx: &Context, request: ConsumerGroupDescribeRequest) -> Cons
         }
         let command = Command::DescribeConsumer(group_id.clone());
         let described = if is_served {
-            cx.of_group(&group_id, command, only!(DescribeConsumer)).await
+            coordinators.of_group(&group_id, command, only!(DescribeConsumer)).await
         } else {
             Err(ErrorCode::UnsupportedVersion)
         };

@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat (key 68, v0–1): join, stay in or leave a group that uses the consumer protocol (KIP-848).
 
-use crate::handling::groups::only;
+use crate::services::{Coordination, Metadata, Process, only};
 use crate::session::context::Context;
 use ottla_base::blocking::may_take_long;
 use ottla_base::types::ErrorCode;
@@ -13,8 +13,14 @@ use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatRespo
 /// From this version on, members choose their ids.
 const CLIENT_CHOOSES_ID: i16 = 1;
 
-pub async fn handle(cx: &Context, mut request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
-    if !cx.has_consumer_protocol() {
+pub async fn handle(
+    cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    mut request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    if !metadata.has_consumer_protocol() {
         return denied(ErrorCode::UnsupportedVersion);
     }
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
@@ -25,7 +31,7 @@ pub async fn handle(cx: &Context, mut request: ConsumerGroupHeartbeatRequest) ->
         return denied(ErrorCode::TopicAuthorizationFailed);
     }
     if cx.prefix.version < CLIENT_CHOOSES_ID && request.member_epoch == 0 && request.member_id.is_empty() {
-        request.member_id = (cx.handles.fresh_id)().to_string().into();
+        request.member_id = (process.fresh_id)().to_string().into();
     }
     let group_id = request.group_id.clone();
     let fault = match request.subscribed_topic_regex {
@@ -33,7 +39,9 @@ pub async fn handle(cx: &Context, mut request: ConsumerGroupHeartbeatRequest) ->
         None => None,
     };
     let command = Command::ConsumerHeartbeat(cx.client(), request, fault);
-    let answer = cx.of_group(&group_id, command, only!(ConsumerHeartbeat)).await;
+    let answer = coordinators
+        .of_group(&group_id, command, only!(ConsumerHeartbeat))
+        .await;
     answer.unwrap_or_else(refuse)
 }
 

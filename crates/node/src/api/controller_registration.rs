@@ -2,15 +2,17 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 
 pub async fn handle(
-    cx: &Context,
+    _: &Context,
+    controller: &ControllerAccess,
     request: ControllerRegistrationRequest,
 ) -> Result<ControllerRegistrationResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+    let quorum = quorum_requests::led(controller)?;
     let register = quorum.submit(move |controller, _| controller.register_controller(&request));
     Ok(register.await?.reply)
 }

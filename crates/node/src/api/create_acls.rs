@@ -1,15 +1,21 @@
 //! CreateAcls (key 30, v1–3): creates access control entries (KIP-11).
 
-use crate::api::Reply;
 use crate::handling::acls;
-use crate::session::context::{Context, Controlled};
+use crate::services::{ClientSecurity, Controlled, ControllerAccess};
+use crate::session::context::Context;
+use crate::session::outcome::Reply;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::create_acls_request::CreateAclsRequest;
 use ottla_schema::create_acls_response::{AclCreationResult, CreateAclsResponse};
 
-pub async fn handle(cx: &Context, request: CreateAclsRequest) -> Reply<CreateAclsResponse> {
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    security: &ClientSecurity,
+    request: CreateAclsRequest,
+) -> Reply<CreateAclsResponse> {
     let codes = request.creations.iter().flat_map(|creation| {
         let of_resource = [creation.resource_pattern_type, creation.resource_type];
         of_resource
@@ -19,7 +25,7 @@ pub async fn handle(cx: &Context, request: CreateAclsRequest) -> Reply<CreateAcl
     if codes.into_iter().any(|code| code == acls::UNKNOWN) {
         return Reply::Close("access control lists with unknown elements".into());
     }
-    if acls::is_disabled(cx) {
+    if acls::is_disabled(controller, security) {
         let disabled = |_: &_| AclCreationResult {
             error_code: ErrorCode::SecurityDisabled.code(),
             error_message: Some("No Authorizer is configured.".into()),
@@ -29,7 +35,7 @@ pub async fn handle(cx: &Context, request: CreateAclsRequest) -> Reply<CreateAcl
             ..CreateAclsResponse::default()
         });
     }
-    acls::reply(cx.control(request).await)
+    acls::reply(controller.control(cx, request).await)
 }
 
 impl Controlled for CreateAclsRequest {

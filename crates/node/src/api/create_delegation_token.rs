@@ -2,7 +2,8 @@
 
 use crate::handling::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -12,6 +13,7 @@ use ottla_schema::create_delegation_token_response::CreateDelegationTokenRespons
 
 pub async fn handle(
     cx: &Context,
+    controller: &ControllerAccess,
     request: CreateDelegationTokenRequest,
 ) -> Result<CreateDelegationTokenResponse, Stopped> {
     let requester = &cx.peer.principal;
@@ -24,7 +26,7 @@ pub async fn handle(
     } else if request.renewers.iter().any(|renewer| renewer.principal_type != "User") {
         ErrorCode::InvalidPrincipalType
     } else {
-        return cx.control(request).await;
+        return controller.control(cx, request).await;
     };
     Ok(refused(error, &owner, requester))
 }

@@ -1,15 +1,20 @@
 //! CreatePartitions (key 37, v0–3): adds partitions to existing topics.
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::create_partitions_request::CreatePartitionsRequest;
 use ottla_schema::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
 
-pub async fn handle(cx: &Context, request: CreatePartitionsRequest) -> Result<CreatePartitionsResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: CreatePartitionsRequest,
+) -> Result<CreatePartitionsResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for CreatePartitionsRequest {

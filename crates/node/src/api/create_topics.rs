@@ -1,15 +1,20 @@
 //! CreateTopics (key 19, v2–7): creates topics, either with a number of partitions or with a given assignment of replicas.
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::create_topics_request::CreateTopicsRequest;
 use ottla_schema::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 
-pub async fn handle(cx: &Context, request: CreateTopicsRequest) -> Result<CreateTopicsResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: CreateTopicsRequest,
+) -> Result<CreateTopicsResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for CreateTopicsRequest {

@@ -1,8 +1,9 @@
 //! DeleteAcls (key 31, v1–3): deletes the access control entries that match a filter (KIP-11).
 
-use crate::api::Reply;
 use crate::handling::acls;
-use crate::session::context::{Context, Controlled};
+use crate::services::{ClientSecurity, Controlled, ControllerAccess};
+use crate::session::context::Context;
+use crate::session::outcome::Reply;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::filter::Filter;
@@ -11,11 +12,16 @@ use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_schema::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsResponse};
 
-pub async fn handle(cx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    security: &ClientSecurity,
+    request: DeleteAclsRequest,
+) -> Reply<DeleteAclsResponse> {
     if request.filters.iter().any(|filter| read(filter).is_none()) {
         return Reply::Close("filters with unknown elements".into());
     }
-    if acls::is_disabled(cx) {
+    if acls::is_disabled(controller, security) {
         let answer = failed(
             &request,
             ErrorCode::SecurityDisabled,
@@ -23,7 +29,7 @@ pub async fn handle(cx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAcl
         );
         return Reply::Send(answer);
     }
-    acls::reply(cx.control(request).await)
+    acls::reply(controller.control(cx, request).await)
 }
 
 fn read(filter: &DeleteAclsFilter) -> Option<Filter<'_>> {

@@ -1,7 +1,7 @@
 //! DeleteGroups (key 42, v0–2): deletes groups without members, together with their offsets.
 
-use crate::handling::groups::only;
 use crate::handling::once::each_once;
+use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -9,7 +9,7 @@ use ottla_decisions::group::Command;
 use ottla_schema::delete_groups_request::DeleteGroupsRequest;
 use ottla_schema::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
 
-pub async fn handle(cx: &Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let (mut results, mut denied) = (Vec::new(), Vec::new());
     for group_id in each_once(request.groups_names) {
         if !cx.allows(Operation::Delete, Resource::Group(&group_id)) {
@@ -20,7 +20,7 @@ pub async fn handle(cx: &Context, request: DeleteGroupsRequest) -> DeleteGroupsR
             continue;
         }
         let command = Command::Delete(group_id.clone());
-        let deleted = cx.of_group(&group_id, command, only!(Delete)).await;
+        let deleted = coordinators.of_group(&group_id, command, only!(Delete)).await;
         results.push(deleted.unwrap_or_else(|error| DeletableGroupResult {
             error_code: error.code(),
             group_id,

@@ -3,6 +3,7 @@
 //! The new log start offset is on disk before the response is sent. It is also written to the checkpoint file in which Kafka looks for it.
 
 use crate::replication::partition::Partition;
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use ottla_base::clock::milliseconds;
 use ottla_base::protocol::topics;
@@ -21,8 +22,13 @@ use tokio::time::timeout_at;
 /// Offset that stands for the high watermark.
 const ALL: Offset = -1;
 
-pub async fn handle(cx: &Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let image = cx.handles.image();
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
+    let image = metadata.image();
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     let mut response = DeleteRecordsResponse::default();
     let mut deleted = Vec::new();
@@ -34,23 +40,23 @@ pub async fn handle(cx: &Context, request: DeleteRecordsRequest) -> DeleteRecord
     }
     for (place, topic) in request.topics.into_iter().enumerate() {
         let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&topic.name));
-        let mut partitions = Vec::new();
+        let mut results = Vec::new();
         for asked in topic.partitions {
             let Some(offset) = wanted.remove(&(topic.name.clone(), asked.partition_index)) else {
                 continue;
             };
             let found = if is_allowed {
-                find(cx, &image, &topic.name, asked.partition_index)
+                find(partitions, &image, &topic.name, asked.partition_index)
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
             let low_watermark = match found {
                 Ok(partition) => delete(partition.clone(), offset).await.inspect(|start| {
-                    deleted.push(((place, partitions.len()), partition, *start));
+                    deleted.push(((place, results.len()), partition, *start));
                 }),
                 Err(error) => Err(error),
             };
-            partitions.push(DeleteRecordsPartitionResult {
+            results.push(DeleteRecordsPartitionResult {
                 partition_index: asked.partition_index,
                 low_watermark: low_watermark.unwrap_or(-1),
                 error_code: low_watermark.err().map_or(0, ErrorCode::code),
@@ -58,11 +64,11 @@ pub async fn handle(cx: &Context, request: DeleteRecordsRequest) -> DeleteRecord
         }
         response.topics.push(DeleteRecordsTopicResult {
             name: topic.name,
-            partitions,
+            partitions: results,
         });
     }
     let results = || response.topics.iter().flat_map(|topic| &topic.partitions);
-    if results().any(|result| result.error_code == 0) && !keep_log_starts(cx).await {
+    if results().any(|result| result.error_code == 0) && !keep_log_starts(partitions).await {
         let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         for result in results.filter(|result| result.error_code == 0) {
             result.error_code = ErrorCode::KafkaStorageError.code();
@@ -99,18 +105,18 @@ async fn wait_for_followers(
 }
 
 /// Writes the log start offsets of all partitions to disk. Returns false if that failed.
-async fn keep_log_starts(cx: &Context) -> bool {
-    let dirs = cx.handles.hosting.dirs.clone();
+async fn keep_log_starts(partitions: &Partitions) -> bool {
+    let dirs = partitions.hosting.dirs.clone();
     let kept = spawn_blocking(move || dirs.keep_log_starts()).await;
     kept.is_ok_and(|kept| kept.is_ok())
 }
 
-fn find(cx: &Context, image: &Image, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
     let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if topics::is_internal(topic) && image.partition(id, index).is_some() {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let partition = cx.handles.replicas.find(image, id, index)?;
+    let partition = partitions.replicas.find(image, id, index)?;
     partition.check_leadership(-1)?;
     Ok(partition)
 }

@@ -1,15 +1,20 @@
 //! DeleteTopics (key 20, v1–6): deletes topics by name or, from v6 on, by id.
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 
-pub async fn handle(cx: &Context, request: DeleteTopicsRequest) -> Result<DeleteTopicsResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: DeleteTopicsRequest,
+) -> Result<DeleteTopicsResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for DeleteTopicsRequest {

@@ -1,8 +1,9 @@
 //! DescribeAcls (key 29, v1–3): lists the access control entries that match a filter (KIP-11).
 
-use crate::api::Reply;
 use crate::handling::acls;
+use crate::services::{ClientSecurity, Metadata};
 use crate::session::context::Context;
+use crate::session::outcome::Reply;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -10,7 +11,12 @@ use ottla_schema::describe_acls_request::DescribeAclsRequest;
 use ottla_schema::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
 use std::collections::BTreeMap;
 
-pub async fn handle(cx: &Context, request: DescribeAclsRequest) -> Reply<DescribeAclsResponse> {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    security: &ClientSecurity,
+    request: DescribeAclsRequest,
+) -> Reply<DescribeAclsResponse> {
     let codes = [
         request.resource_type_filter,
         request.pattern_type_filter,
@@ -35,13 +41,13 @@ pub async fn handle(cx: &Context, request: DescribeAclsRequest) -> Reply<Describ
     if !cx.allows(Operation::Describe, Resource::Cluster) {
         return failed(ErrorCode::ClusterAuthorizationFailed, None);
     }
-    if cx.handles.authorizer.is_none() {
+    if security.authorizer.is_none() {
         return failed(
             ErrorCode::SecurityDisabled,
             Some("No Authorizer is configured on the broker"),
         );
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for (_, acl) in filter.among(image.acls()) {
         let resource = (acl.resource_type, acl.pattern_type, acl.resource_name.clone());

@@ -1,5 +1,6 @@
 //! DescribeClientQuotas (key 48, v0–1): the quotas of all users, client ids and addresses that match a filter (KIP-546).
 
+use crate::services::Metadata;
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -9,7 +10,11 @@ use ottla_schema::describe_client_quotas_request::{ComponentData, DescribeClient
 use ottla_schema::describe_client_quotas_response::{DescribeClientQuotasResponse, EntityData, EntryData, ValueData};
 use std::collections::BTreeMap;
 
-pub async fn handle(cx: &Context, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    request: DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
     if !cx.allows(Operation::DescribeConfigs, Resource::Cluster) {
         return DescribeClientQuotasResponse {
             error_code: ErrorCode::ClusterAuthorizationFailed.code(),
@@ -29,7 +34,7 @@ pub async fn handle(cx: &Context, request: DescribeClientQuotasRequest) -> Descr
             };
         }
     };
-    let image = cx.handles.image();
+    let image = metadata.image();
     let matching = image
         .quotas()
         .filter(|(entity, _)| matches(entity, &filter, request.strict));

@@ -1,5 +1,6 @@
 //! DescribeCluster (key 60, v0–2): the nodes that can be reached on this listener. These are either the brokers or the controllers (KIP-919).
 
+use crate::services::Metadata;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -11,7 +12,7 @@ use ottla_schema::describe_cluster_response::{DescribeClusterBroker, DescribeClu
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub async fn handle(cx: &Context, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeClusterRequest) -> DescribeClusterResponse {
     if cx.peer.controller && !cx.allows(Operation::Alter, Resource::Cluster) {
         return DescribeClusterResponse {
             error_code: ErrorCode::ClusterAuthorizationFailed.code(),
@@ -23,20 +24,20 @@ pub async fn handle(cx: &Context, request: DescribeClusterRequest) -> DescribeCl
     if let Some(refusal) = refuse(cx.prefix.version, here, request.endpoint_type) {
         return refusal;
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     let brokers = match here {
         CONTROLLERS => controllers(cx, &image),
-        _ => brokers(cx, &image, request.include_fenced_brokers),
+        _ => brokers(cx, metadata, &image, request.include_fenced_brokers),
     };
     let controller = if here == CONTROLLERS {
-        cx.handles.node_id
+        metadata.node_id
     } else {
-        cx.any_broker(&image)
+        metadata.any_broker(&cx.peer, &image)
     };
     let known = brokers.iter().any(|node| node.broker_id == controller);
     let mut response = DescribeClusterResponse {
         endpoint_type: here,
-        cluster_id: cx.handles.cluster_id.clone(),
+        cluster_id: metadata.cluster_id.clone(),
         controller_id: if known { controller } else { -1 },
         brokers,
         ..DescribeClusterResponse::default()
@@ -75,10 +76,10 @@ fn refuse(version: i16, here: i8, wanted: i8) -> Option<DescribeClusterResponse>
     })
 }
 
-fn brokers(cx: &Context, image: &Image, with_fenced: bool) -> Vec<DescribeClusterBroker> {
+fn brokers(cx: &Context, metadata: &Metadata, image: &Image, with_fenced: bool) -> Vec<DescribeClusterBroker> {
     let listed = image.brokers().filter(|broker| with_fenced || !broker.fenced);
     let described = listed.filter_map(|broker| {
-        let endpoint = cx.told(broker, broker.endpoint(&cx.peer.listener)?);
+        let endpoint = metadata.told(&cx.peer, broker, broker.endpoint(&cx.peer.listener)?);
         Some(DescribeClusterBroker {
             broker_id: broker.id,
             host: endpoint.host.clone(),

@@ -1,5 +1,6 @@
 //! DescribeConfigs (key 32, v1–4): the configs of topics, brokers, loggers, groups and client metrics subscriptions, with the source of each value.
 
+use crate::services::{Metadata, Process};
 use crate::session::context::Context;
 use compact_str::{CompactString, ToCompactString};
 use ottla_base::config::describe::{Entry, Synonym};
@@ -23,7 +24,12 @@ const MOST_OF_ANY_NAME: usize = 100_000;
 
 const TOO_MANY: CompactString = CompactString::const_new("Too many configs are asked for at once");
 
-pub async fn handle(cx: &Context, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub async fn handle(
+    cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
     let unknown = |resource: &&DescribeConfigsResource| ResourceKind::from_code(resource.resource_type).is_none();
     if request.resources.iter().any(|resource| unknown(&resource)) {
         let refused = request.resources.iter().map(refused_whole);
@@ -32,7 +38,7 @@ pub async fn handle(cx: &Context, request: DescribeConfigsRequest) -> DescribeCo
             ..DescribeConfigsResponse::default()
         };
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     // The response is far larger than its request. So each resource is described only once, even if the request repeats it, and the number of configs
     // is limited.
     let (mut told, mut room, mut room_for_any) = (HashSet::new(), MOST_CONFIGS, MOST_OF_ANY_NAME);
@@ -62,7 +68,7 @@ pub async fn handle(cx: &Context, request: DescribeConfigsRequest) -> DescribeCo
         };
         let entries = match *room {
             0 => Err((ErrorCode::InvalidRequest, Some(TOO_MANY))),
-            _ => entries(cx, &image, resource),
+            _ => entries(process, metadata, &image, resource),
         };
         results.push(match entries {
             Ok(entries) => {
@@ -128,27 +134,30 @@ fn failure(error: ConfigError) -> Failure {
     (error.code(), Some(error.message().into()))
 }
 
-fn entries(cx: &Context, image: &Image, resource: &DescribeConfigsResource) -> Result<Vec<Entry>, Failure> {
+fn entries(
+    process: &Process,
+    metadata: &Metadata,
+    image: &Image,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<Entry>, Failure> {
     let name = resource.resource_name.as_str();
     let mut entries = match ResourceKind::from_code(resource.resource_type) {
-        Some(ResourceKind::Topic) => topic(cx, image, name)?,
-        Some(ResourceKind::Broker) => broker(cx, name)?,
+        Some(ResourceKind::Topic) => topic(metadata, image, name)?,
+        Some(ResourceKind::Broker) => broker(metadata, name)?,
         Some(ResourceKind::BrokerLogger) => {
-            loggers::check_described(name, cx.handles.node_id).map_err(failure)?;
-            loggers::describe(&*cx.handles.loggers)
+            loggers::check_described(name, metadata.node_id).map_err(failure)?;
+            loggers::describe(&*process.loggers)
         }
         Some(ResourceKind::ClientMetrics) if name.is_empty() => {
             return Err(invalid("Client metrics subscription name must not be empty"));
         }
         Some(ResourceKind::ClientMetrics) => {
-            describe::client_metrics(&cx.handles.stored_configs(ResourceKind::ClientMetrics, name)).map_err(failure)?
+            describe::client_metrics(&metadata.stored_configs(ResourceKind::ClientMetrics, name)).map_err(failure)?
         }
         Some(ResourceKind::Group) if name.is_empty() => return Err(invalid("Group name must not be empty")),
-        Some(ResourceKind::Group) => describe::group(
-            &cx.handles.live(),
-            &cx.handles.stored_configs(ResourceKind::Group, name),
-        )
-        .map_err(failure)?,
+        Some(ResourceKind::Group) => {
+            describe::group(&metadata.live(), &metadata.stored_configs(ResourceKind::Group, name)).map_err(failure)?
+        }
         None => return Err(invalid("Unsupported resource type")),
     };
     let wanted = resource.configuration_keys.as_ref();
@@ -161,25 +170,21 @@ fn invalid(text: &str) -> Failure {
     (ErrorCode::InvalidRequest, Some(text.into()))
 }
 
-fn topic(cx: &Context, image: &Image, name: &str) -> Result<Vec<Entry>, Failure> {
+fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, Failure> {
     check_topic_name(name).map_err(|reason| (ErrorCode::InvalidTopicException, Some(reason.into())))?;
     if image.topic(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, Some(CompactString::default())));
     }
-    describe::topic(
-        &cx.handles.live(),
-        &cx.handles.stored_configs(ResourceKind::Topic, name),
-    )
-    .map_err(failure)
+    describe::topic(&metadata.live(), &metadata.stored_configs(ResourceKind::Topic, name)).map_err(failure)
 }
 
-fn broker(cx: &Context, name: &str) -> Result<Vec<Entry>, Failure> {
-    let live = cx.handles.live();
+fn broker(metadata: &Metadata, name: &str) -> Result<Vec<Entry>, Failure> {
+    let live = metadata.live();
     match name.parse::<i32>() {
         _ if name.is_empty() => Ok(describe::all_brokers(&live)),
-        Ok(id) if id == cx.handles.node_id => Ok(describe::broker(&live)),
+        Ok(id) if id == metadata.node_id => Ok(describe::broker(&live)),
         Ok(_) => {
-            let own = cx.handles.node_id;
+            let own = metadata.node_id;
             let text = format!("Unexpected broker id, expected {own} or empty string, but received {name}");
             Err(invalid(&text))
         }

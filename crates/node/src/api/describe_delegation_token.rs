@@ -1,6 +1,7 @@
 //! DescribeDelegationToken (key 41, v1–3): the delegation tokens that the client may see, with their secrets (KIP-48).
 
 use crate::handling::delegation_tokens::may_ask;
+use crate::services::Metadata;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -12,7 +13,11 @@ use ottla_schema::describe_delegation_token_response::{
 };
 use std::collections::HashSet;
 
-pub async fn handle(cx: &Context, request: DescribeDelegationTokenRequest) -> DescribeDelegationTokenResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    request: DescribeDelegationTokenRequest,
+) -> DescribeDelegationTokenResponse {
     let refused = |error: ErrorCode| DescribeDelegationTokenResponse {
         error_code: error.code(),
         ..DescribeDelegationTokenResponse::default()
@@ -24,7 +29,7 @@ pub async fn handle(cx: &Context, request: DescribeDelegationTokenRequest) -> De
         // Kafka's controllers advertise this request, but do not support it.
         return refused(ErrorCode::UnknownServerError);
     }
-    let config = cx.handles.config();
+    let config = metadata.config();
     let Some(secret) = Secret::of(&config) else {
         return refused(ErrorCode::DelegationTokenAuthDisabled);
     };
@@ -43,7 +48,7 @@ pub async fn handle(cx: &Context, request: DescribeDelegationTokenRequest) -> De
                 || cx.would_allow(Operation::Describe, Resource::DelegationToken(&token.token_id))
                 || cx.would_allow(Operation::DescribeTokens, Resource::User(&token.owner)))
     };
-    let image = cx.handles.image();
+    let image = metadata.image();
     let shown = image.delegation_tokens().filter(|token| is_shown(token));
     DescribeDelegationTokenResponse {
         tokens: shown.map(|token| described(token, &secret)).collect(),

@@ -1,7 +1,7 @@
 //! DescribeGroups (key 15, v0–6): the members of groups and what they were assigned.
 
-use crate::handling::groups::only;
 use crate::handling::once::each_once;
+use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -9,7 +9,11 @@ use ottla_decisions::group::Command;
 use ottla_schema::describe_groups_request::DescribeGroupsRequest;
 use ottla_schema::describe_groups_response::{DescribeGroupsResponse, DescribedGroup};
 
-pub async fn handle(cx: &Context, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub async fn handle(
+    cx: &Context,
+    coordinators: &Coordination,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
     let (mut groups, mut described_groups) = (Vec::new(), Vec::new());
     for group_id in each_once(request.groups) {
         if !cx.allows(Operation::Describe, Resource::Group(&group_id)) {
@@ -21,7 +25,7 @@ pub async fn handle(cx: &Context, request: DescribeGroupsRequest) -> DescribeGro
             continue;
         }
         let command = Command::Describe(cx.client(), group_id.clone());
-        let described = cx.of_group(&group_id, command, only!(Describe)).await;
+        let described = coordinators.of_group(&group_id, command, only!(Describe)).await;
         let mut described = described.unwrap_or_else(|error| DescribedGroup {
             error_code: error.code(),
             group_id,

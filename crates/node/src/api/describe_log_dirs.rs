@@ -1,6 +1,7 @@
 //! DescribeLogDirs (key 35, v1–5): the partitions in each log dir, and the free space of the log dirs.
 
 use crate::replication::hosting::DirInfo;
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::system::spawn_blocking;
@@ -14,11 +15,16 @@ use ottla_schema::describe_log_dirs_response::{
 };
 use std::collections::{BTreeMap, HashSet};
 
-pub async fn handle(cx: &Context, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
     if !cx.allows(Operation::Describe, Resource::Cluster) {
         return DescribeLogDirsResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
-    let hosting = cx.handles.hosting.clone();
+    let hosting = partitions.hosting.clone();
     // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs that are only planned so far, so
     // that the response can say in which log dir they are.
     let described = spawn_blocking(move || {
@@ -32,14 +38,21 @@ pub async fn handle(cx: &Context, request: DescribeLogDirsRequest) -> DescribeLo
             .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic.as_str(), *index)));
         named.collect()
     });
-    let results = dirs.iter().map(|dir| describe(cx, dir, wanted.as_ref()));
+    let results = dirs
+        .iter()
+        .map(|dir| describe(metadata, partitions, dir, wanted.as_ref()));
     DescribeLogDirsResponse {
         results: results.collect(),
         ..DescribeLogDirsResponse::default()
     }
 }
 
-fn describe(cx: &Context, dir: &DirInfo, wanted: Option<&HashSet<(&str, i32)>>) -> DescribeLogDirsResult {
+fn describe(
+    metadata: &Metadata,
+    partitions: &Partitions,
+    dir: &DirInfo,
+    wanted: Option<&HashSet<(&str, i32)>>,
+) -> DescribeLogDirsResult {
     let mut topics: BTreeMap<CompactString, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for replica in &dir.replicas {
         if wanted.is_some_and(|wanted| !wanted.contains(&(&*replica.topic, replica.partition))) {
@@ -49,7 +62,7 @@ fn describe(cx: &Context, dir: &DirInfo, wanted: Option<&HashSet<(&str, i32)>>) 
             partition_index: replica.partition,
             partition_size: replica.size as i64,
             offset_lag: lag(
-                cx,
+                partitions,
                 replica.is_future,
                 &replica.topic,
                 (replica.partition, replica.end_offset),
@@ -75,19 +88,19 @@ fn describe(cx: &Context, dir: &DirInfo, wanted: Option<&HashSet<(&str, i32)>>) 
             .collect(),
         total_bytes: bytes(dir.total_bytes),
         usable_bytes: bytes(dir.usable_bytes),
-        is_cordoned: dir.cordoned && cordons(cx),
+        is_cordoned: dir.cordoned && cordons(metadata),
     }
 }
 
 /// Whether the cluster supports cordoned log dirs (KIP-1066). In older clusters they still get new partitions.
-fn cordons(cx: &Context) -> bool {
-    let level = cx.handles.image().metadata_version();
+fn cordons(metadata: &Metadata) -> bool {
+    let level = metadata.image().metadata_version();
     level.is_some_and(MetadataVersion::cordoned_directories)
 }
 
 /// How many offsets a log is behind the high watermark. For a copy in another log dir, how many offsets it is behind the current log.
-fn lag(cx: &Context, is_future: bool, topic: &str, (partition, end): (i32, i64)) -> i64 {
-    let Some(log) = cx.handles.hosting.dirs.get(topic, partition) else {
+fn lag(partitions: &Partitions, is_future: bool, topic: &str, (partition, end): (i32, i64)) -> i64 {
+    let Some(log) = partitions.hosting.dirs.get(topic, partition) else {
         return -1;
     };
     let ahead = if is_future {

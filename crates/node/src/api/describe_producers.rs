@@ -1,5 +1,6 @@
 //! DescribeProducers (key 61, v0): the producers that a replica of a partition remembers. Followers can answer this, too (KIP-664).
 
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Offset};
@@ -15,8 +16,13 @@ use std::collections::HashSet;
 /// Start offset of the transaction for a producer that has no open transaction.
 const NO_OFFSET: Offset = -1;
 
-pub async fn handle(cx: &Context, request: DescribeProducersRequest) -> DescribeProducersResponse {
-    let image = cx.handles.image();
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: DescribeProducersRequest,
+) -> DescribeProducersResponse {
+    let image = metadata.image();
     // A partition that is named several times is described once, because the description may be far longer than the name.
     let mut seen = HashSet::new();
     let topics = request.topics.into_iter().map(|mut topic| {
@@ -24,7 +30,7 @@ pub async fn handle(cx: &Context, request: DescribeProducersRequest) -> Describe
         topic
             .partition_indexes
             .retain(|index| seen.insert((name.clone(), *index)));
-        let describe = |index: &i32| describe(cx, &image, &topic.name, *index);
+        let describe = |index: &i32| describe(cx, partitions, &image, &topic.name, *index);
         let partitions = topic.partition_indexes.iter().map(describe).collect();
         TopicResponse {
             name: topic.name,
@@ -38,12 +44,18 @@ pub async fn handle(cx: &Context, request: DescribeProducersRequest) -> Describe
     }
 }
 
-fn describe(cx: &Context, image: &Image, topic: &str, partition_index: i32) -> PartitionResponse {
+fn describe(
+    cx: &Context,
+    partitions: &Partitions,
+    image: &Image,
+    topic: &str,
+    partition_index: i32,
+) -> PartitionResponse {
     let answer = PartitionResponse {
         partition_index,
         ..PartitionResponse::default()
     };
-    match find(cx, image, topic, partition_index) {
+    match find(cx, partitions, image, topic, partition_index) {
         Ok(active_producers) => PartitionResponse {
             active_producers,
             ..answer
@@ -59,7 +71,13 @@ fn describe(cx: &Context, image: &Image, topic: &str, partition_index: i32) -> P
 /// An error code, with a message only if the error concerns the whole topic.
 type Failure = (ErrorCode, Option<CompactString>);
 
-fn find(cx: &Context, image: &Image, topic: &str, index: i32) -> Result<Vec<ProducerState>, Failure> {
+fn find(
+    cx: &Context,
+    partitions: &Partitions,
+    image: &Image,
+    topic: &str,
+    index: i32,
+) -> Result<Vec<ProducerState>, Failure> {
     if let Err(reason) = check_topic_name(topic) {
         return Err((ErrorCode::InvalidTopicException, Some(reason.into())));
     }
@@ -74,7 +92,7 @@ fn find(cx: &Context, image: &Image, topic: &str, index: i32) -> Result<Vec<Prod
         .topic_id(topic)
         .ok_or_else(|| (unknown, Some(unknown.text().into())))?;
     let bare = |error: ErrorCode| (error, None);
-    let partition = cx.handles.replicas.find(image, id, index).map_err(bare)?;
+    let partition = partitions.replicas.find(image, id, index).map_err(bare)?;
     let producers = partition.log().producers().into_iter().map(|producer| ProducerState {
         producer_id: producer.producer_id,
         producer_epoch: producer.epoch.into(),

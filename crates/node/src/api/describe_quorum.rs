@@ -3,6 +3,7 @@
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use crate::quorum::serving::{Progress, ReplicaKey};
+use crate::services::{ControllerAccess, Process};
 use crate::session::context::Context;
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Timestamp};
@@ -12,20 +13,25 @@ use ottla_schema::describe_quorum_response::{
     DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 
-pub async fn handle(cx: &Context, request: DescribeQuorumRequest) -> Result<DescribeQuorumResponse, Stopped> {
+pub async fn handle(
+    cx: &Context,
+    process: &Process,
+    controller: &ControllerAccess,
+    request: DescribeQuorumRequest,
+) -> Result<DescribeQuorumResponse, Stopped> {
     let refuse = |error: ErrorCode| DescribeQuorumResponse {
         error_code: error.code(),
         error_message: Some(error.text().into()),
         ..DescribeQuorumResponse::default()
     };
-    let answer = |quorum: &QuorumHandle| answer(cx, quorum, &request);
-    quorum_requests::ask(cx, &request, Operation::Describe, refuse, answer).await
+    let answer = |quorum: &QuorumHandle| answer(process, quorum, &request);
+    quorum_requests::ask(cx, controller, &request, Operation::Describe, refuse, answer).await
 }
 
-fn answer(cx: &Context, quorum: &QuorumHandle, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+fn answer(process: &Process, quorum: &QuorumHandle, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
     let topics = request.topics.iter().map(|topic| {
         let describe = |index: i32| match (topic.topic_name.as_str(), index) {
-            (quorum_requests::METADATA_TOPIC, 0) => describe(cx, quorum),
+            (quorum_requests::METADATA_TOPIC, 0) => describe(process, quorum),
             _ => PartitionData {
                 partition_index: index,
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),
@@ -55,9 +61,9 @@ fn answer(cx: &Context, quorum: &QuorumHandle, request: &DescribeQuorumRequest) 
     }
 }
 
-fn describe(cx: &Context, quorum: &QuorumHandle) -> PartitionData {
+fn describe(process: &Process, quorum: &QuorumHandle) -> PartitionData {
     let status = quorum.status();
-    let (now, uptime) = (cx.handles.clock.now(), cx.handles.clock.uptime());
+    let (now, uptime) = (process.clock.now(), process.clock.uptime());
     let date = |at: Uptime| now - (uptime - at);
     let leader = ReplicaState {
         replica_id: status.leader_id,

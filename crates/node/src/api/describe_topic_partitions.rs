@@ -1,7 +1,8 @@
 //! DescribeTopicPartitions (key 75, v0): describes topics page by page, so that the size of a response is limited (KIP-966).
 
-use crate::api::Reply;
+use crate::services::Metadata;
 use crate::session::context::Context;
+use crate::session::outcome::Reply;
 use compact_str::CompactString;
 use ottla_base::protocol::topics;
 use ottla_base::types::ErrorCode;
@@ -17,8 +18,8 @@ use std::collections::BTreeSet;
 
 type Response = DescribeTopicPartitionsResponse;
 
-pub async fn handle(cx: &Context, request: DescribeTopicPartitionsRequest) -> Reply<Response> {
-    let image = cx.handles.image();
+pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPartitionsRequest) -> Reply<Response> {
+    let image = metadata.image();
     let (first, first_partition) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.clone(), cursor.partition_index),
         None => (CompactString::default(), 0),
@@ -38,7 +39,7 @@ pub async fn handle(cx: &Context, request: DescribeTopicPartitionsRequest) -> Re
     if !cursor_is_listed || first_partition < 0 {
         return Reply::Send(refused(&request));
     }
-    let most = cx.handles.config().max_request_partition_size_limit();
+    let most = metadata.config().max_request_partition_size_limit();
     let mut left = request.response_partition_limit.min(most).max(1) as usize;
     let (mut answer, mut denied) = (Response::default(), Vec::new());
     for name in names {

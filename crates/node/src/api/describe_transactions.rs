@@ -1,6 +1,7 @@
 //! DescribeTransactions (key 65, v0): the state of the transactions with the given transactional ids (KIP-664).
 
 use crate::handling::once::each_once;
+use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -9,10 +10,15 @@ use ottla_decisions::transaction::{Command, Reply};
 use ottla_schema::describe_transactions_request::DescribeTransactionsRequest;
 use ottla_schema::describe_transactions_response::{DescribeTransactionsResponse, TransactionState};
 
-pub async fn handle(cx: &Context, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: DescribeTransactionsRequest,
+) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::new();
     for id in each_once(request.transactional_ids) {
-        let described = describe(cx, id.clone()).await;
+        let described = describe(cx, metadata, coordinators, id.clone()).await;
         transaction_states.push(described.unwrap_or_else(|error| TransactionState {
             error_code: error.code(),
             transactional_id: id,
@@ -25,7 +31,12 @@ pub async fn handle(cx: &Context, request: DescribeTransactionsRequest) -> Descr
     }
 }
 
-async fn describe(cx: &Context, id: CompactString) -> Result<TransactionState, ErrorCode> {
+async fn describe(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    id: CompactString,
+) -> Result<TransactionState, ErrorCode> {
     if !cx.allows(Operation::Describe, Resource::TransactionalId(&id)) {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed);
     }
@@ -33,7 +44,7 @@ async fn describe(cx: &Context, id: CompactString) -> Result<TransactionState, E
         return Err(ErrorCode::InvalidRequest);
     }
     let command = Command::Describe(id.clone());
-    match cx.handles.transactions.run(&cx.handles.image(), &id, command).await? {
+    match coordinators.transactions.run(&metadata.image(), &id, command).await? {
         Reply::Described(mut state) => {
             let topics = &mut state.topics;
             topics.retain(|topic| cx.would_allow(Operation::Describe, Resource::Topic(&topic.topic)));

@@ -1,5 +1,6 @@
 //! DescribeUserScramCredentials (key 50, v0): which SCRAM credentials users have, without the secrets (KIP-554).
 
+use crate::services::Metadata;
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -16,12 +17,13 @@ const MECHANISMS: [i8; 2] = [1, 2];
 
 pub async fn handle(
     cx: &Context,
+    metadata: &Metadata,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     if !cx.allows(Operation::Describe, Resource::Cluster) {
         return denied();
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     // The requested users, and how often the request names each of them.
     let mut users: BTreeMap<CompactString, usize> = BTreeMap::new();
     match request.users.filter(|users| !users.is_empty()) {

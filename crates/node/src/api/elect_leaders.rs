@@ -1,15 +1,20 @@
 //! ElectLeaders (key 43, v0–2): elects new leaders on request: the preferred ones, or unclean ones for partitions without a leader.
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::elect_leaders_request::ElectLeadersRequest;
 use ottla_schema::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
 
-pub async fn handle(cx: &Context, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: ElectLeadersRequest,
+) -> Result<ElectLeadersResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for ElectLeadersRequest {

@@ -4,14 +4,19 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::end_quorum_epoch_request as end;
 use ottla_schema::end_quorum_epoch_request::EndQuorumEpochRequest;
 use ottla_schema::end_quorum_epoch_response::{EndQuorumEpochResponse, NodeEndpoint, PartitionData, TopicData};
 
-pub async fn handle(cx: &Context, request: EndQuorumEpochRequest) -> Result<EndQuorumEpochResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: EndQuorumEpochRequest,
+) -> Result<EndQuorumEpochResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     if quorum_requests::is_other_cluster(quorum, request.cluster_id.as_ref()) {
         return Ok(refused(ErrorCode::InconsistentClusterId));
     }

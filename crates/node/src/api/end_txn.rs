@@ -4,6 +4,7 @@
 //! they keep their epoch at any level of `transaction.version`.
 
 use crate::handling::transactional_ids::{as_known, producer_after};
+use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -15,8 +16,13 @@ const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 /// First version whose response contains the epoch for the next transaction.
 const FIRST_WITH_OWN_EPOCHS: i16 = 5;
 
-pub async fn handle(cx: &Context, request: EndTxnRequest) -> EndTxnResponse {
-    match end(cx, request).await {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: EndTxnRequest,
+) -> EndTxnResponse {
+    match end(cx, metadata, coordinators, request).await {
         Ok(producer) => EndTxnResponse {
             producer_id: producer.id,
             producer_epoch: producer.epoch,
@@ -31,7 +37,12 @@ pub async fn handle(cx: &Context, request: EndTxnRequest) -> EndTxnResponse {
     }
 }
 
-async fn end(cx: &Context, request: EndTxnRequest) -> Result<Producer, ErrorCode> {
+async fn end(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: EndTxnRequest,
+) -> Result<Producer, ErrorCode> {
     if !cx.allows(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed);
     }
@@ -54,5 +65,5 @@ async fn end(cx: &Context, request: EndTxnRequest) -> Result<Producer, ErrorCode
             fresh,
         })
     };
-    producer_after(cx, &request.transactional_id, end).await
+    producer_after(metadata, coordinators, &request.transactional_id, end).await
 }

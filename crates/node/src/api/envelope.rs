@@ -4,8 +4,9 @@
 //! envelope is only about the envelope.
 
 use crate::api;
-use crate::api::{Outcome, Reply};
+use crate::services::Services;
 use crate::session::context::Context;
+use crate::session::outcome::{Outcome, Reply};
 use crate::session::peer::Peer;
 use bytes::{Bytes, BytesMut};
 use ottla_base::protocol::header::Prefix;
@@ -24,7 +25,7 @@ pub const FORWARDABLE: &[i16] = &[
 /// Size of the length prefix in front of each response.
 const LENGTH_SIZE: usize = 4;
 
-pub async fn handle(cx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeResponse> {
+pub async fn handle(cx: &Context, services: &Services, request: EnvelopeRequest) -> Reply<EnvelopeResponse> {
     let (peer, frame) = match open(cx, request) {
         Ok(opened) => opened,
         Err(error) => {
@@ -34,7 +35,7 @@ pub async fn handle(cx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRes
             });
         }
     };
-    let begun = match api::begin(&cx.handles, &peer, frame) {
+    let begun = match api::begin(services, &peer, frame) {
         Ok(answering) => answering.await,
         // The envelope is valid, but the request in it is not.
         Err(_) => {

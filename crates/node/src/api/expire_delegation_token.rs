@@ -2,7 +2,8 @@
 
 use crate::handling::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -11,10 +12,11 @@ use ottla_schema::expire_delegation_token_response::ExpireDelegationTokenRespons
 
 pub async fn handle(
     cx: &Context,
+    controller: &ControllerAccess,
     request: ExpireDelegationTokenRequest,
 ) -> Result<ExpireDelegationTokenResponse, Stopped> {
     if may_ask(cx) {
-        return cx.control(request).await;
+        return controller.control(cx, request).await;
     }
     Ok(ExpireDelegationTokenResponse {
         error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),

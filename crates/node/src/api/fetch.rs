@@ -4,6 +4,7 @@
 use crate::handling::leaders::Leaders;
 use crate::replication::partition::{Follower, Partition, Reading, Upto};
 use crate::replication::session::{Fetch, FetchPartition, Key, NO_SESSION, NewSession, Opening};
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -27,10 +28,15 @@ use tokio::time::timeout_at;
 /// First version that uses topic ids instead of names (KIP-516).
 const FIRST_WITH_IDS: i16 = 13;
 
-pub async fn handle(cx: &Context, request: FetchRequest) -> FetchResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: FetchRequest,
+) -> FetchResponse {
     let with_ids = cx.prefix.version >= FIRST_WITH_IDS;
     let opening = opening(cx, &request, with_ids);
-    let fetch = match cx.handles.sessions.open(cx.handles.clock.uptime(), opening) {
+    let fetch = match partitions.sessions.open(partitions.clock.uptime(), opening) {
         Ok(fetch) => fetch,
         Err(error) => {
             return FetchResponse {
@@ -39,23 +45,28 @@ pub async fn handle(cx: &Context, request: FetchRequest) -> FetchResponse {
             };
         }
     };
-    let mut limits = Limits::new(cx, &request);
-    limits.judge(cx, fetch.partitions());
+    let mut limits = Limits::new(cx, metadata, &request);
+    limits.judge(cx, metadata, fetch.partitions());
     let fetch = limits.worth_of_session(fetch);
     let is_node = limits.is_node;
     if is_node {
         cx.peer.exempt();
     }
-    let mut answers = match read_within_quotas(cx, &fetch, &mut limits).await {
-        Ok(answers) => answers,
-        Err(pause_ms) => return throttled_answer(cx, fetch, pause_ms),
+    let source = Source {
+        cx,
+        metadata,
+        partitions,
     };
-    let image = cx.handles.image();
-    let mut leaders = Leaders::new(cx, &image);
+    let mut answers = match read_within_quotas(&source, &fetch, &mut limits).await {
+        Ok(answers) => answers,
+        Err(pause_ms) => return throttled_answer(partitions, fetch, pause_ms),
+    };
+    let image = metadata.image();
+    let mut leaders = Leaders::new(metadata, &cx.peer, &image);
     for (key, answer) in &mut answers {
         adapt_to_version(cx, &image, key, answer, &mut leaders);
         if limits.follower.is_none() {
-            count(cx, &image, key, answer);
+            count(cx, partitions, &image, key, answer);
         }
     }
     let mut response = FetchResponse {
@@ -69,16 +80,15 @@ pub async fn handle(cx: &Context, request: FetchRequest) -> FetchResponse {
     };
     let new_session = NewSession {
         owner: cx.peer.principal.name.clone(),
-        id: cx.handles.random_session_id(),
+        id: partitions.random_session_id(),
         uses_topic_ids: with_ids,
         // Only authorized brokers count as followers here. Sessions of followers may evict others, so a client that only claims to be a follower must
         // not get one.
         privileged: is_node,
     };
-    match cx
-        .handles
+    match partitions
         .sessions
-        .close(cx.handles.clock.uptime(), fetch, &mut answers, new_session)
+        .close(partitions.clock.uptime(), fetch, &mut answers, new_session)
     {
         Ok(id) => response.session_id = if cx.prefix.version >= 7 { id } else { NO_SESSION },
         Err((error, id)) => {
@@ -90,18 +100,26 @@ pub async fn handle(cx: &Context, request: FetchRequest) -> FetchResponse {
     response
 }
 
+/// The client that reads, and the services that it reads from.
+struct Source<'a> {
+    cx: &'a Context,
+    metadata: &'a Metadata,
+    partitions: &'a Partitions,
+}
+
 /// Reads the partitions. If the consumer exceeds a quota, the error is its throttle time in milliseconds.
-async fn read_within_quotas(cx: &Context, fetch: &Fetch, limits: &mut Limits) -> Result<Answers, i32> {
+async fn read_within_quotas(source: &Source<'_>, fetch: &Fetch, limits: &mut Limits) -> Result<Answers, i32> {
+    let Source { cx, partitions, .. } = source;
     let is_consumer = limits.follower.is_none();
-    let reading = read_or_wait(cx, fetch, limits);
+    let reading = read_or_wait(source, fetch, limits);
     let (read, for_time_ms) = if is_consumer {
         cx.reading(reading).await
     } else {
         (reading.await, 0)
     };
     if read.throttled > 0 {
-        let throttle = &cx.handles.hosting.brokers.throttles.leader;
-        throttle.copied(read.throttled as u64, cx.handles.clock.uptime());
+        let throttle = &partitions.hosting.brokers.throttles.leader;
+        throttle.copied(read.throttled as u64, partitions.clock.uptime());
     }
     let quota = limits.quota.as_ref();
     let for_bytes_ms = quota.map_or(0, |quota| cx.fetched(quota, size(&read.answers), for_time_ms));
@@ -112,8 +130,8 @@ async fn read_within_quotas(cx: &Context, fetch: &Fetch, limits: &mut Limits) ->
 }
 
 /// A response without records. The consumer sends the same request again after the throttle time.
-fn throttled_answer(cx: &Context, fetch: Fetch, throttle_time_ms: i32) -> FetchResponse {
-    let (error, session_id) = match cx.handles.sessions.keep(fetch) {
+fn throttled_answer(partitions: &Partitions, fetch: Fetch, throttle_time_ms: i32) -> FetchResponse {
+    let (error, session_id) = match partitions.sessions.keep(fetch) {
         Ok(id) => (0, id),
         Err((error, id)) => (error.code(), id),
     };
@@ -134,11 +152,11 @@ fn size(answers: &Answers) -> usize {
 }
 
 /// Updates the metrics for the records that are sent. A waiting request may read several times, but only the last result counts.
-fn count(cx: &Context, image: &Image, key: &Key, answer: &PartitionData) {
+fn count(cx: &Context, partitions: &Partitions, image: &Image, key: &Key, answer: &PartitionData) {
     let bytes = answer.records.as_ref().map_or(0, Records::len);
     if bytes > 0
         && let Ok(id) = topic_id(cx, image, key)
-        && let Some(partition) = cx.handles.replicas.get(id, key.partition)
+        && let Some(partition) = partitions.replicas.get(id, key.partition)
     {
         partition.traffic.bytes_out.add(bytes as u64);
     }
@@ -206,16 +224,15 @@ struct Limits {
 const FIRST_FROM_ANY_REPLICA: i16 = 11;
 
 impl Limits {
-    fn new(cx: &Context, request: &FetchRequest) -> Limits {
-        let most = cx.handles.config().fetch_max_bytes();
+    fn new(cx: &Context, metadata: &Metadata, request: &FetchRequest) -> Limits {
+        let most = metadata.config().fetch_max_bytes();
         let max_bytes = request.max_bytes.min(most).max(0);
         let follower = follower(request);
         let quota = follower.is_none().then(|| cx.of_consumer()).flatten();
         // A response above what the quota ever allows at once would be throttled forever, so the request is limited to that size.
         let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.most_fetched(quota));
         let max_bytes = max_bytes.min(i32::try_from(allowed).unwrap_or(i32::MAX));
-        let by_rack =
-            follower.is_none() && !request.rack_id.is_empty() && cx.handles.config().selects_replicas_by_rack();
+        let by_rack = follower.is_none() && !request.rack_id.is_empty() && metadata.config().selects_replicas_by_rack();
         Limits {
             max_bytes: max_bytes as u32,
             min_bytes: request.min_bytes.min(max_bytes).max(0) as usize,
@@ -235,13 +252,13 @@ impl Limits {
     }
 
     /// Checks the client's permissions: a follower needs ClusterAction on the cluster, a consumer needs Read on each topic.
-    fn judge(&mut self, cx: &Context, partitions: &[(Key, FetchPartition)]) {
+    fn judge(&mut self, cx: &Context, metadata: &Metadata, partitions: &[(Key, FetchPartition)]) {
         self.is_node = self.follower.is_some() && cx.allows(Operation::ClusterAction, Resource::Cluster);
         let denied = |(key, _): &(Key, FetchPartition)| (key.clone(), ErrorCode::TopicAuthorizationFailed);
         self.refused = match self.follower {
             _ if self.is_node || cx.access.is_none() => HashMap::new(),
             Some(_) => partitions.iter().map(denied).collect(),
-            None => refused(cx, partitions),
+            None => refused(cx, metadata, partitions),
         };
     }
 
@@ -257,8 +274,8 @@ impl Limits {
 }
 
 /// Finds partitions that a consumer may not read.
-fn refused(cx: &Context, partitions: &[(Key, FetchPartition)]) -> HashMap<Key, ErrorCode> {
-    let image = cx.handles.image();
+fn refused(cx: &Context, metadata: &Metadata, partitions: &[(Key, FetchPartition)]) -> HashMap<Key, ErrorCode> {
+    let image = metadata.image();
     let named = partitions.iter().map(|(key, _)| {
         if cx.prefix.version >= FIRST_WITH_IDS {
             (key, image.topic_by_id(key.topic_id).map(|topic| &topic.name))
@@ -310,26 +327,26 @@ fn follower(request: &FetchRequest) -> Option<Follower> {
 type Answers = Vec<(Key, PartitionData)>;
 
 /// Reads until there are at least `min_bytes`, an urgent result, or the maximum wait time has passed.
-async fn read_or_wait(cx: &Context, fetch: &Fetch, limits: &mut Limits) -> Read {
+async fn read_or_wait(source: &Source<'_>, fetch: &Fetch, limits: &mut Limits) -> Read {
     let deadline = Instant::now() + limits.max_wait;
-    let first = read(cx, fetch.partitions(), limits, true);
+    let first = read(source, fetch.partitions(), limits, true);
     if limits.max_wait.is_zero() || fetch.partitions().is_empty() || first.enough(limits) {
         return first;
     }
     loop {
         // Register before reading again, so that batches appended in between are not missed.
-        let waiting = Waiting::register(cx, fetch.partitions(), limits.upto);
-        let again = read(cx, fetch.partitions(), limits, false);
+        let waiting = Waiting::register(source, fetch.partitions(), limits.upto);
+        let again = read(source, fetch.partitions(), limits, false);
         if again.enough(limits) {
             return again;
         }
         let is_over = timeout_at(deadline, waiting.notify.notified()).await.is_err();
         // ACLs may have changed while the client waited.
-        if let Some(cx) = cx.by_new_lists() {
-            limits.judge(&cx, fetch.partitions());
+        if let Some(cx) = source.cx.by_new_lists(&source.metadata.published) {
+            limits.judge(&cx, source.metadata, fetch.partitions());
         }
         if is_over {
-            return read(cx, fetch.partitions(), limits, false);
+            return read(source, fetch.partitions(), limits, false);
         }
     }
 }
@@ -351,8 +368,8 @@ impl Read {
 }
 
 /// Reads all partitions once, without waiting.
-fn read(cx: &Context, partitions: &[(Key, FetchPartition)], limits: &Limits, reports: bool) -> Read {
-    let image = cx.handles.image();
+fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limits, reports: bool) -> Read {
+    let (cx, image) = (source.cx, source.metadata.image());
     let mut read = Read {
         answers: Vec::with_capacity(partitions.len()),
         bytes: 0,
@@ -382,7 +399,7 @@ fn read(cx: &Context, partitions: &[(Key, FetchPartition)], limits: &Limits, rep
             follower: limits.follower,
             reports,
         };
-        let found = cx.handles.replicas.find(&image, id, key.partition);
+        let found = source.partitions.replicas.find(&image, id, key.partition);
         let is_throttled = limits.follower.is_some() && found.as_ref().is_ok_and(|partition| partition.is_throttled());
         let answer = found.and_then(|partition| {
             let rack = limits.rack.as_ref();
@@ -445,16 +462,16 @@ fn failed(key: &Key, error: ErrorCode) -> PartitionData {
 
 /// A fetch that waits for new data in its partitions. Dropping it removes it from their waiting lists.
 struct Waiting<'a> {
-    cx: &'a Context,
+    source: &'a Source<'a>,
     partitions: &'a [(Key, FetchPartition)],
     upto: Upto,
     notify: Arc<Notify>,
 }
 
 impl Waiting<'_> {
-    fn register<'a>(cx: &'a Context, partitions: &'a [(Key, FetchPartition)], upto: Upto) -> Waiting<'a> {
+    fn register<'a>(source: &'a Source<'a>, partitions: &'a [(Key, FetchPartition)], upto: Upto) -> Waiting<'a> {
         let waiting = Waiting {
-            cx,
+            source,
             partitions,
             upto,
             notify: Arc::new(Notify::new()),
@@ -464,10 +481,10 @@ impl Waiting<'_> {
     }
 
     fn each(&self, act: impl Fn(&Partition, &Arc<Notify>)) {
-        let image = self.cx.handles.image();
+        let image = self.source.metadata.image();
         for (key, _) in self.partitions {
-            let found = topic_id(self.cx, &image, key).ok();
-            let partition = found.and_then(|id| self.cx.handles.replicas.get(id, key.partition));
+            let found = topic_id(self.source.cx, &image, key).ok();
+            let partition = found.and_then(|id| self.source.partitions.replicas.get(id, key.partition));
             if let Some(partition) = partition {
                 act(&partition, &self.notify);
             }

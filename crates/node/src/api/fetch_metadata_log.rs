@@ -6,6 +6,7 @@ use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::serving::{FollowerFetch, Next, Served};
+use crate::services::{ControllerAccess, Process};
 use crate::session::context::Context;
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::system::Instant;
@@ -26,8 +27,13 @@ const FIRST_WITH_ENDPOINTS: i16 = 17;
 /// Without the extra time, they would often get an empty response just before that record.
 const GRACE: Duration = Duration::from_millis(100);
 
-pub async fn handle(cx: &Context, request: FetchRequest) -> Result<FetchResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    process: &Process,
+    controller: &ControllerAccess,
+    request: FetchRequest,
+) -> Result<FetchResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     if quorum_requests::is_other_cluster(quorum, request.cluster_id.as_ref()) {
         return Ok(refused(ErrorCode::InconsistentClusterId));
     }
@@ -37,7 +43,7 @@ pub async fn handle(cx: &Context, request: FetchRequest) -> Result<FetchResponse
     let served = match follower_fetch(cx, &request, partition) {
         Some(fetch) => {
             let patience = milliseconds(request.max_wait_ms) + GRACE;
-            let deadline = Instant::now() + until_next_round(cx.handles.clock.uptime(), patience);
+            let deadline = Instant::now() + until_next_round(process.clock.uptime(), patience);
             serve_or_wait(quorum, &fetch, partition.high_watermark, deadline).await
         }
         None => Err(ErrorCode::InvalidRequest),

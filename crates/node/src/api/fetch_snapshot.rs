@@ -2,6 +2,7 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -12,8 +13,12 @@ use ottla_schema::fetch_snapshot_response::{
 };
 use ottla_schema::writer::Records;
 
-pub async fn handle(cx: &Context, request: FetchSnapshotRequest) -> Result<FetchSnapshotResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: FetchSnapshotRequest,
+) -> Result<FetchSnapshotResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     if quorum_requests::is_other_cluster(quorum, request.cluster_id.as_ref()) {
         return Ok(refused(ErrorCode::InconsistentClusterId));
     }

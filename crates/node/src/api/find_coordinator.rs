@@ -1,15 +1,14 @@
 //! FindCoordinator (key 10, v0–6): returns the broker that coordinates a group or a transactional id. Creates the internal topic if it does not exist
 //! yet.
 
-use crate::handling::creatable::creatable;
+use crate::handling::creatable::image_with;
+use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_decisions::metadata::Image;
 use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
 use ottla_schema::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
-use std::sync::Arc;
 
 /// Kafka's codes for the type of a key.
 const GROUP: i8 = 0;
@@ -26,9 +25,15 @@ struct CoordinatorAddress {
     port: i32,
 }
 
-pub async fn handle(cx: &Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    coordinators: &Coordination,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
     if cx.prefix.version < FIRST_VERSION_WITH_LIST {
-        return match find(cx, request.key_type, &request.key).await {
+        return match find(cx, metadata, controller, coordinators, request.key_type, &request.key).await {
             Ok(CoordinatorAddress { node_id, host, port }) => FindCoordinatorResponse {
                 error_message: Some(ErrorCode::None.name().into()),
                 node_id,
@@ -45,10 +50,10 @@ pub async fn handle(cx: &Context, request: FindCoordinatorRequest) -> FindCoordi
             },
         };
     }
-    let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
+    let mut results = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(cx, request.key_type, &key).await;
-        coordinators.push(match found {
+        let found = find(cx, metadata, controller, coordinators, request.key_type, &key).await;
+        results.push(match found {
             Ok(CoordinatorAddress { node_id, host, port }) => Coordinator {
                 key,
                 node_id,
@@ -66,13 +71,20 @@ pub async fn handle(cx: &Context, request: FindCoordinatorRequest) -> FindCoordi
         });
     }
     FindCoordinatorResponse {
-        coordinators,
+        coordinators: results,
         ..FindCoordinatorResponse::default()
     }
 }
 
-async fn find(cx: &Context, kind: i8, key: &str) -> Result<CoordinatorAddress, ErrorCode> {
-    let (groups, transactions) = (&cx.handles.groups, &cx.handles.transactions);
+async fn find(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    coordinators: &Coordination,
+    kind: i8,
+    key: &str,
+) -> Result<CoordinatorAddress, ErrorCode> {
+    let (groups, transactions) = (&coordinators.groups, &coordinators.transactions);
     let describes = |resource| cx.allows(Operation::Describe, resource);
     let topic = match kind {
         GROUP if !describes(Resource::Group(key)) => return Err(ErrorCode::GroupAuthorizationFailed),
@@ -85,14 +97,14 @@ async fn find(cx: &Context, kind: i8, key: &str) -> Result<CoordinatorAddress, E
         // Share groups are not supported yet.
         _ => return Err(ErrorCode::CoordinatorNotAvailable),
     };
-    let image = image_with(cx, topic).await;
+    let image = image_with(cx, metadata, controller, topic).await;
     let partition = match kind {
         TRANSACTION => transactions.partition_of(&image, key),
         _ => groups.partition_of(&image, key),
     };
     let partition = partition.and_then(|index| image.topic(topic)?.partition(index).cloned());
     let leader = partition.and_then(|partition| {
-        let (broker, endpoint) = cx.endpoint_of(&image, partition.leader)?;
+        let (broker, endpoint) = metadata.endpoint_of(&cx.peer, &image, partition.leader)?;
         Some(CoordinatorAddress {
             node_id: broker.id,
             host: endpoint.host.clone(),
@@ -100,16 +112,4 @@ async fn find(cx: &Context, kind: i8, key: &str) -> Result<CoordinatorAddress, E
         })
     });
     leader.ok_or(ErrorCode::CoordinatorNotAvailable)
-}
-
-/// Creates an internal topic if it does not exist yet, and returns the current metadata. The topic is missing there if it could not be created in
-/// time.
-pub async fn image_with(cx: &Context, topic: &str) -> Arc<Image> {
-    let image = cx.handles.image();
-    if image.topic(topic).is_some() {
-        return image;
-    }
-    let topic = creatable(&cx.handles.config(), topic.into());
-    cx.create_internal_topic(topic).await;
-    cx.handles.image()
 }

@@ -1,5 +1,6 @@
 //! GetTelemetrySubscriptions (key 71, v0): tells a client which of its metrics it should push (KIP-714).
 
+use crate::services::{Metadata, Process};
 use crate::session::context::Context;
 use crate::session::telemetry::Subscription;
 use ottla_base::types::Uuid;
@@ -10,19 +11,24 @@ use ottla_schema::get_telemetry_subscriptions_response::GetTelemetrySubscription
 /// The accepted compression types: zstd, lz4, gzip and snappy.
 const COMPRESSIONS: [i8; 4] = [4, 3, 1, 2];
 
-pub async fn handle(cx: &Context, request: GetTelemetrySubscriptionsRequest) -> GetTelemetrySubscriptionsResponse {
+pub async fn handle(
+    cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    request: GetTelemetrySubscriptionsRequest,
+) -> GetTelemetrySubscriptionsResponse {
     let instance = match request.client_instance_id {
-        Uuid::ZERO => (cx.handles.fresh_id)(),
+        Uuid::ZERO => (process.fresh_id)(),
         known => known,
     };
-    let subscription = Subscription::of(cx, instance);
-    match cx.peer.reporter.ask(cx.handles.clock.uptime(), instance, &subscription) {
+    let subscription = Subscription::of(cx, &metadata.image(), instance);
+    match cx.peer.reporter.ask(process.clock.uptime(), instance, &subscription) {
         Ok(()) => GetTelemetrySubscriptionsResponse {
             client_instance_id: instance,
             subscription_id: subscription.id,
             accepted_compression_types: COMPRESSIONS.to_vec(),
             push_interval_ms: i32::try_from(subscription.interval_ms).unwrap_or(i32::MAX),
-            telemetry_max_bytes: cx.handles.config().telemetry_max_bytes(),
+            telemetry_max_bytes: metadata.config().telemetry_max_bytes(),
             delta_temporality: true,
             requested_metrics: subscription.metrics,
             ..GetTelemetrySubscriptionsResponse::default()

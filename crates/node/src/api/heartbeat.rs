@@ -1,6 +1,6 @@
 //! Heartbeat (key 12, v0–4): a group member reports that it is alive, and learns whether a rebalance has begun.
 
-use crate::handling::groups::only;
+use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -8,13 +8,13 @@ use ottla_decisions::group::Command;
 use ottla_schema::heartbeat_request::HeartbeatRequest;
 use ottla_schema::heartbeat_response::HeartbeatResponse;
 
-pub async fn handle(cx: &Context, request: HeartbeatRequest) -> HeartbeatResponse {
+pub async fn handle(cx: &Context, coordinators: &Coordination, request: HeartbeatRequest) -> HeartbeatResponse {
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return refuse(ErrorCode::GroupAuthorizationFailed);
     }
     let group = request.group_id.clone();
     let command = Command::Heartbeat(cx.client(), request);
-    let answer = cx.of_group(&group, command, only!(Heartbeat)).await;
+    let answer = coordinators.of_group(&group, command, only!(Heartbeat)).await;
     answer.unwrap_or_else(refuse)
 }
 

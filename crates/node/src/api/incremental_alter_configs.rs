@@ -4,7 +4,8 @@
 
 use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess, Metadata, Process};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation};
 use ottla_base::config::{ConfigError, alter, loggers};
@@ -17,26 +18,33 @@ use ottla_schema::incremental_alter_configs_response::{AlterConfigsResourceRespo
 
 pub async fn handle(
     cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
     request: IncrementalAlterConfigsRequest,
 ) -> Result<IncrementalAlterConfigsResponse, Stopped> {
     if cx.peer.controller {
-        return at_controller(cx, request).await;
+        return at_controller(cx, process, metadata, controller, request).await;
     }
     let validate_only = request.validate_only;
     let (verdicts, resources) = judge_all(
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
-        |resource| judge(cx, validate_only, resource),
+        |resource| judge(cx, process, metadata, validate_only, resource),
     );
     let decided = if resources.is_empty() {
         Vec::new()
     } else {
-        cx.control(IncrementalAlterConfigsRequest {
-            resources,
-            validate_only,
-        })
-        .await?
-        .responses
+        controller
+            .control(
+                cx,
+                IncrementalAlterConfigsRequest {
+                    resources,
+                    validate_only,
+                },
+            )
+            .await?
+            .responses
     };
     let responses = answer_all(request.resources, verdicts, decided, encode);
     Ok(IncrementalAlterConfigsResponse {
@@ -49,6 +57,9 @@ pub async fn handle(
 /// the response.
 async fn at_controller(
     cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
     request: IncrementalAlterConfigsRequest,
 ) -> Result<IncrementalAlterConfigsResponse, Stopped> {
     let validate_only = request.validate_only;
@@ -56,13 +67,15 @@ async fn at_controller(
         ResourceKind::from_code(resource.resource_type) == Some(ResourceKind::BrokerLogger)
     };
     let (loggers, resources): (Vec<_>, Vec<_>) = request.resources.into_iter().partition(is_loggers);
-    let verdicts = loggers.iter().map(|resource| judge(cx, validate_only, resource));
+    let verdicts = loggers
+        .iter()
+        .map(|resource| judge(cx, process, metadata, validate_only, resource));
     let verdicts: Vec<Verdict> = verdicts.collect();
     let decided = IncrementalAlterConfigsRequest {
         resources,
         validate_only,
     };
-    let mut response = cx.control(decided).await?;
+    let mut response = controller.control(cx, decided).await?;
     response
         .responses
         .extend(answer_all(loggers, verdicts, Vec::new(), encode));
@@ -82,7 +95,13 @@ fn encode(
     }
 }
 
-fn judge(cx: &Context, validate_only: bool, altered: &AlterConfigsResource) -> Verdict {
+fn judge(
+    cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    validate_only: bool,
+    altered: &AlterConfigsResource,
+) -> Verdict {
     let changes: Vec<Change> = altered
         .configs
         .iter()
@@ -107,7 +126,7 @@ fn judge(cx: &Context, validate_only: bool, altered: &AlterConfigsResource) -> V
             if !cx.allows(needed, resource::Resource::Cluster) {
                 return Verdict::Settled(Err(ConfigError::Denied));
             }
-            let (loggers, node) = (&*cx.handles.loggers, cx.handles.node_id);
+            let (loggers, node) = (&*process.loggers, metadata.node_id);
             Verdict::Settled(if validate_only {
                 loggers::check_altered(loggers, node, name, &changes)
             } else {
@@ -115,9 +134,9 @@ fn judge(cx: &Context, validate_only: bool, altered: &AlterConfigsResource) -> V
             })
         }
         Some(ResourceKind::Broker) => {
-            let stored = cx.handles.stored_configs(ResourceKind::Broker, name);
+            let stored = metadata.stored_configs(ResourceKind::Broker, name);
             judge_broker(cx, &changes, || {
-                alter::check_broker(&cx.handles.live(), name, &stored, &changes)
+                alter::check_broker(&metadata.live(), name, &stored, &changes)
             })
         }
         Some(_) => Verdict::Forward,

@@ -2,6 +2,7 @@
 //! with that id.
 
 use crate::handling::transactional_ids::{as_known, producer_after};
+use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
@@ -11,8 +12,13 @@ use ottla_schema::init_producer_id_response::InitProducerIdResponse;
 
 const FIRST_WITH_PRODUCER_FENCED: i16 = 4;
 
-pub async fn handle(cx: &Context, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    match assign(cx, request).await {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    match assign(cx, metadata, coordinators, request).await {
         Ok(producer) => InitProducerIdResponse {
             producer_id: producer.id,
             producer_epoch: producer.epoch,
@@ -27,7 +33,12 @@ pub async fn handle(cx: &Context, request: InitProducerIdRequest) -> InitProduce
     }
 }
 
-async fn assign(cx: &Context, request: InitProducerIdRequest) -> Result<Producer, ErrorCode> {
+async fn assign(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: InitProducerIdRequest,
+) -> Result<Producer, ErrorCode> {
     check_access(cx, &request)?;
     // A producer sends either both its current id and its epoch, or neither.
     let held = match (request.producer_id, request.producer_epoch) {
@@ -36,13 +47,13 @@ async fn assign(cx: &Context, request: InitProducerIdRequest) -> Result<Producer
         (id, epoch) => Some(Producer { id, epoch }),
     };
     let Some(id) = request.transactional_id.clone() else {
-        let id = cx.handles.next_producer_id().await?;
+        let id = coordinators.next_producer_id().await?;
         return Ok(Producer { id, epoch: 0 });
     };
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    let timeout_ms = timeout(cx, &request)?;
+    let timeout_ms = timeout(metadata, &request)?;
     let begin = |fresh| {
         Command::Begin(Begin {
             transactional_id: id.clone(),
@@ -51,7 +62,7 @@ async fn assign(cx: &Context, request: InitProducerIdRequest) -> Result<Producer
             fresh,
         })
     };
-    let begun = producer_after(cx, &id, begin).await;
+    let begun = producer_after(metadata, coordinators, &id, begin).await;
     begun.map_err(|error| as_known(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED))
 }
 
@@ -71,8 +82,8 @@ fn check_access(cx: &Context, request: &InitProducerIdRequest) -> Result<(), Err
 }
 
 /// Transaction timeout. With two-phase commit (KIP-939, not stable yet) there is none.
-fn timeout(cx: &Context, request: &InitProducerIdRequest) -> Result<i32, ErrorCode> {
-    let config = cx.handles.config();
+fn timeout(metadata: &Metadata, request: &InitProducerIdRequest) -> Result<i32, ErrorCode> {
+    let config = metadata.config();
     if request.enable2_pc && !config.values().boolean("transaction.two.phase.commit.enable") {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed);
     }

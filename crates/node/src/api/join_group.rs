@@ -1,6 +1,6 @@
 //! JoinGroup (key 11, v0–9): a member joins a group, or takes part in a rebalance.
 
-use crate::handling::groups::only;
+use crate::services::{Coordination, Process, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -9,7 +9,12 @@ use ottla_decisions::group::Command;
 use ottla_schema::join_group_request::JoinGroupRequest;
 use ottla_schema::join_group_response::JoinGroupResponse;
 
-pub async fn handle(cx: &Context, request: JoinGroupRequest) -> JoinGroupResponse {
+pub async fn handle(
+    cx: &Context,
+    process: &Process,
+    coordinators: &Coordination,
+    request: JoinGroupRequest,
+) -> JoinGroupResponse {
     let refuse = |error: ErrorCode| JoinGroupResponse {
         error_code: error.code(),
         protocol_name: (cx.prefix.version < 7).then(CompactString::default),
@@ -18,9 +23,9 @@ pub async fn handle(cx: &Context, request: JoinGroupRequest) -> JoinGroupRespons
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return refuse(ErrorCode::GroupAuthorizationFailed);
     }
-    let fresh = (cx.handles.fresh_id)();
+    let fresh = (process.fresh_id)();
     let group = request.group_id.clone();
     let command = Command::Join(cx.client(), request, fresh);
-    let answer = cx.of_group(&group, command, only!(Join)).await;
+    let answer = coordinators.of_group(&group, command, only!(Join)).await;
     answer.unwrap_or_else(refuse)
 }

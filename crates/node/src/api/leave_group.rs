@@ -1,6 +1,6 @@
 //! LeaveGroup (key 13, v0–5): members leave a group, or an administrator removes them.
 
-use crate::handling::groups::only;
+use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -8,7 +8,7 @@ use ottla_decisions::group::Command;
 use ottla_schema::leave_group_request::LeaveGroupRequest;
 use ottla_schema::leave_group_response::LeaveGroupResponse;
 
-pub async fn handle(cx: &Context, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub async fn handle(cx: &Context, coordinators: &Coordination, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let refuse = |error: ErrorCode| LeaveGroupResponse {
         error_code: error.code(),
         ..LeaveGroupResponse::default()
@@ -18,6 +18,6 @@ pub async fn handle(cx: &Context, request: LeaveGroupRequest) -> LeaveGroupRespo
     }
     let group = request.group_id.clone();
     let command = Command::Leave(cx.client(), request);
-    let answer = cx.of_group(&group, command, only!(Leave)).await;
+    let answer = coordinators.of_group(&group, command, only!(Leave)).await;
     answer.unwrap_or_else(refuse)
 }

@@ -1,6 +1,7 @@
 //! ListConfigResources (key 74, v0–1): the names of all resources that have configs: groups, client metrics subscriptions, brokers and topics
 //! (KIP-1142).
 
+use crate::services::Metadata;
 use crate::session::context::Context;
 use compact_str::{CompactString, ToCompactString};
 use ottla_base::types::ErrorCode;
@@ -19,7 +20,11 @@ const ALL: [ResourceKind; 5] = [
     ResourceKind::Topic,
 ];
 
-pub async fn handle(cx: &Context, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
     if !cx.allows(Operation::DescribeConfigs, Resource::Cluster) {
         return ListConfigResourcesResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
@@ -39,7 +44,7 @@ pub async fn handle(cx: &Context, request: ListConfigResourcesRequest) -> ListCo
         .filter(|kind| wanted.is_empty() || wanted.contains(&kind.code()));
     let named = chosen.flat_map(|kind| {
         let resource_type = kind.code();
-        let names = names(cx, *kind).into_iter();
+        let names = names(cx, metadata, *kind).into_iter();
         names.map(move |resource_name| ConfigResource {
             resource_name,
             resource_type,
@@ -51,8 +56,8 @@ pub async fn handle(cx: &Context, request: ListConfigResourcesRequest) -> ListCo
     }
 }
 
-fn names(cx: &Context, kind: ResourceKind) -> Vec<CompactString> {
-    let image = cx.handles.image();
+fn names(cx: &Context, metadata: &Metadata, kind: ResourceKind) -> Vec<CompactString> {
+    let image = metadata.image();
     match kind {
         ResourceKind::Topic => image.topics().map(|topic| topic.name.clone()).collect(),
         ResourceKind::Broker | ResourceKind::BrokerLogger => {

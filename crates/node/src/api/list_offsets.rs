@@ -1,6 +1,7 @@
 //! ListOffsets (key 2, v1–11): the offset for a timestamp, or for a special value such as "earliest" or "latest".
 
 use crate::replication::partition::{Partition, Position, Upto};
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
@@ -27,8 +28,13 @@ const CONSUMER: i32 = -1;
 /// Replica id of a debugging tool, which may also ask a follower.
 const DEBUGGING: i32 = -2;
 
-pub async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let image = cx.handles.image();
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
+    let image = metadata.image();
     let seen = count(&request);
     let asker = Asker {
         version: cx.prefix.version,
@@ -55,7 +61,7 @@ pub async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOffsetsRes
             });
             continue;
         }
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut results = Vec::with_capacity(topic.partitions.len());
         // A partition that the request names twice gets a single error, as in Kafka.
         let mut told = HashSet::new();
         for wanted in &topic.partitions {
@@ -67,16 +73,16 @@ pub async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOffsetsRes
             let found = if twice {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                asker.find(cx, &image, &topic.name, wanted).await
+                asker.find(partitions, &image, &topic.name, wanted).await
             };
             if twice && !told.insert(wanted.partition_index) {
                 continue;
             }
-            partitions.push(encode(wanted.partition_index, asker.version, found));
+            results.push(encode(wanted.partition_index, asker.version, found));
         }
         response.topics.push(ListOffsetsTopicResponse {
             name: topic.name.clone(),
-            partitions,
+            partitions: results,
         });
     }
     response.topics.append(&mut denied);
@@ -105,12 +111,18 @@ struct Asker {
 type FoundOffset = Result<Option<Position>, ErrorCode>;
 
 impl Asker {
-    async fn find(&self, cx: &Context, image: &Image, topic: &str, wanted: &ListOffsetsPartition) -> FoundOffset {
+    async fn find(
+        &self,
+        partitions: &Partitions,
+        image: &Image,
+        topic: &str,
+        wanted: &ListOffsetsPartition,
+    ) -> FoundOffset {
         if is_unknown_time(wanted.timestamp, self.version) {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let partition = cx.handles.replicas.find(image, id, wanted.partition_index)?;
+        let partition = partitions.replicas.find(image, id, wanted.partition_index)?;
         match partition.check_leadership(wanted.current_leader_epoch) {
             Err(ErrorCode::NotLeaderOrFollower) if self.any_replica => {}
             checked => drop(checked?),

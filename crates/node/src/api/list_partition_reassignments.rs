@@ -1,7 +1,8 @@
 //! ListPartitionReassignments (key 46, v0): the partitions that are being moved to other brokers (KIP-455).
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -12,9 +13,10 @@ use ottla_schema::list_partition_reassignments_response::{
 
 pub async fn handle(
     cx: &Context,
+    controller: &ControllerAccess,
     request: ListPartitionReassignmentsRequest,
 ) -> Result<ListPartitionReassignmentsResponse, Stopped> {
-    cx.control(request).await
+    controller.control(cx, request).await
 }
 
 impl Controlled for ListPartitionReassignmentsRequest {

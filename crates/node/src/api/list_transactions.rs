@@ -2,6 +2,7 @@
 //!
 //! v1 can select transactions that have been open for a long time, and v2 those whose transactional id matches a pattern.
 
+use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
@@ -16,7 +17,11 @@ use tokio::sync::Semaphore;
 /// Matching a pattern against many long ids can take long, so only one such request runs at a time, on a blocking thread.
 static MATCHING: Semaphore = Semaphore::const_new(1);
 
-pub async fn handle(cx: &Context, request: ListTransactionsRequest) -> ListTransactionsResponse {
+pub async fn handle(
+    cx: &Context,
+    coordinators: &Coordination,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
     let refuse = |error: ErrorCode| ListTransactionsResponse {
         error_code: error.code(),
         ..ListTransactionsResponse::default()
@@ -39,7 +44,7 @@ pub async fn handle(cx: &Context, request: ListTransactionsRequest) -> ListTrans
     };
     let mut listed = Vec::new();
     let show = |part: Listed| listed.extend(part.transactions);
-    if let Err(error) = cx.handles.transactions.list(Arc::new(filter), show).await {
+    if let Err(error) = coordinators.transactions.list(Arc::new(filter), show).await {
         return refuse(error);
     }
     if let Some(pattern) = pattern {

@@ -2,6 +2,7 @@
 //! allow it.
 
 use crate::handling::creatable::creatable;
+use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::protocol::topics;
@@ -15,11 +16,26 @@ use ottla_schema::metadata_response::{
 };
 use std::collections::BTreeSet;
 
-pub async fn handle(cx: &Context, request: MetadataRequest) -> MetadataResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    request: MetadataRequest,
+) -> MetadataResponse {
     let version = cx.prefix.version;
-    let image = cx.handles.image();
+    let image = metadata.image();
     let (topics, mut denied) = match asked(version, &request) {
-        Ok(asked) => answer_topics(cx, &image, &asked, request.allow_auto_topic_creation).await,
+        Ok(asked) => {
+            answer_topics(
+                cx,
+                metadata,
+                controller,
+                &image,
+                &asked,
+                request.allow_auto_topic_creation,
+            )
+            .await
+        }
         Err(topics) => {
             return MetadataResponse {
                 topics,
@@ -27,8 +43,8 @@ pub async fn handle(cx: &Context, request: MetadataRequest) -> MetadataResponse 
             };
         }
     };
-    let brokers = cx
-        .reachable_brokers(&image)
+    let brokers = metadata
+        .reachable_brokers(&cx.peer, &image)
         .map(|(broker, endpoint)| MetadataResponseBroker {
             node_id: broker.id,
             host: endpoint.host.clone(),
@@ -37,8 +53,8 @@ pub async fn handle(cx: &Context, request: MetadataRequest) -> MetadataResponse 
         });
     let mut response = MetadataResponse {
         brokers: brokers.collect(),
-        cluster_id: Some(cx.handles.cluster_id.clone()),
-        controller_id: cx.any_broker(&image),
+        cluster_id: Some(metadata.cluster_id.clone()),
+        controller_id: metadata.any_broker(&cx.peer, &image),
         topics,
         ..MetadataResponse::default()
     };
@@ -108,7 +124,14 @@ type Topics = Vec<MetadataResponseTopic>;
 
 /// Describes topics, and returns the refused ones separately. For topics that the client may not see, the response does not reveal whether they
 /// exist.
-async fn answer_topics(cx: &Context, image: &Image, asked: &Asked, may_create: bool) -> (Topics, Topics) {
+async fn answer_topics(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    image: &Image,
+    asked: &Asked,
+    may_create: bool,
+) -> (Topics, Topics) {
     let mut denied = Vec::new();
     match asked {
         Asked::All => {
@@ -142,7 +165,7 @@ async fn answer_topics(cx: &Context, image: &Image, asked: &Asked, may_create: b
         Asked::Names(names) => {
             let mut answers = Vec::with_capacity(names.len());
             let mut missing = Vec::new();
-            let creates = may_create && cx.handles.config().auto_create_topics_enable();
+            let creates = may_create && metadata.config().auto_create_topics_enable();
             let may_create_all = !creates || cx.would_allow(Operation::Create, Resource::Cluster);
             for name in names {
                 if !cx.allows(Operation::Describe, Resource::Topic(name)) {
@@ -170,7 +193,7 @@ async fn answer_topics(cx: &Context, image: &Image, asked: &Asked, may_create: b
                 }
             }
             if creates && !missing.is_empty() {
-                create(cx, missing).await;
+                create(cx, metadata, controller, missing).await;
             }
             (answers, denied)
         }
@@ -179,10 +202,10 @@ async fn answer_topics(cx: &Context, image: &Image, asked: &Asked, may_create: b
 
 /// Creates topics that the client has asked for. As in Kafka, the response still says that they are unknown, and the client asks again. Unlike in
 /// Kafka, they exist by then.
-async fn create(cx: &Context, names: Vec<CompactString>) {
-    let config = cx.handles.config();
+async fn create(cx: &Context, metadata: &Metadata, controller: &ControllerAccess, names: Vec<CompactString>) {
+    let config = metadata.config();
     let topics = names.into_iter().map(|name| creatable(&config, name));
-    cx.create_topics(topics.collect()).await;
+    controller.create_topics(cx, topics.collect()).await;
 }
 
 fn unknown(name: &CompactString, error: ErrorCode) -> MetadataResponseTopic {

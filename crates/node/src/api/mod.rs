@@ -79,9 +79,12 @@ pub mod vote;
 pub mod write_txn_markers;
 
 use crate::quorum::active_controller::Stopped;
+use crate::services::{Metadata, Services};
 use crate::session::access::Access;
-use crate::session::context::{Context, Handles};
+use crate::session::context::Context;
 use crate::session::memory;
+use crate::session::memory::LARGE_FRAME;
+use crate::session::outcome::{Outcome, Reply, encoded};
 use crate::session::peer::Peer;
 use bytes::Bytes;
 use ottla_base::protocol::header;
@@ -91,7 +94,6 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::writer::Part;
 use ottla_schema::{Failing, Message};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -105,10 +107,7 @@ pub enum On {
 }
 
 /// A request that was decoded and is being handled.
-type Answering = Pin<Box<dyn Future<Output = Outcome> + Send>>;
-/// The part of a Produce request that runs while the connection already handles the next one: it waits for followers and returns the encoded
-/// response.
-pub type Rest = Pin<Box<dyn Future<Output = Vec<Part>> + Send>>;
+type Answering<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 
 /// One API of Kafka's protocol: its versions, the listeners that serve it, and its handler.
 pub struct Api {
@@ -121,7 +120,7 @@ pub struct Api {
     first_served: i16,
     first_flexible: i16,
     on: On,
-    run: fn(Context, Reader) -> Result<Answering, DecodeError>,
+    run: fn(&Services, Context, Reader) -> Result<Answering<'_>, DecodeError>,
 }
 
 impl Api {
@@ -134,18 +133,18 @@ impl Api {
     }
 
     /// First and last version to advertise. The last one may be unstable if `unstable.api.versions.enable` is set.
-    pub fn versions(&self, handles: &Handles) -> (i16, i16) {
+    pub fn versions(&self, metadata: &Metadata) -> (i16, i16) {
         let (first, last) = self.advertised;
         let unstable = UNSTABLE.iter().find(|(key, _)| *key == self.key);
-        match unstable.filter(|_| handles.config().unstable_api_versions()) {
+        match unstable.filter(|_| metadata.config().unstable_api_versions()) {
             Some((_, unstable)) => (first, *unstable),
             None => (first, last),
         }
     }
 
-    fn serves(&self, version: i16, handles: &Handles) -> bool {
+    fn serves(&self, version: i16, metadata: &Metadata) -> bool {
         let stable = (self.first_served..=self.advertised.1).contains(&version);
-        stable || version > self.advertised.1 && version <= self.versions(handles).1
+        stable || version > self.advertised.1 && version <= self.versions(metadata).1
     }
 }
 
@@ -164,8 +163,20 @@ macro_rules! serve {
     };
 }
 
+/// One group of services, for a handler. Only Envelope takes all `services`, because it dispatches another request.
+macro_rules! group {
+    ($services:ident, services) => {
+        $services
+    };
+    ($services:ident, $group:ident) => {
+        &$services.$group
+    };
+}
+
+/// Builds the table. Each line names the listeners, the handler with its groups of services, the request, and the
+/// advertised versions.
 macro_rules! apis {
-    ($($on:ident $module:ident $schema:ident::$request:ident $first:literal..=$last:literal;)*) => {
+    ($($on:ident $module:ident($($group:ident),*) $schema:ident::$request:ident $first:literal..=$last:literal;)*) => {
         /// All APIs that this program serves, with the versions that ApiVersions advertises.
         pub static APIS: &[Api] = &[$({
             use ottla_schema::$schema::$request as Request;
@@ -176,10 +187,10 @@ macro_rules! apis {
                 first_served: Request::FIRST_VERSION,
                 first_flexible: Request::FIRST_FLEXIBLE,
                 on: On::$on,
-                run: |cx, mut reader| {
+                run: |_services, cx, mut reader| {
                     let request = Request::decode(&mut reader, cx.prefix.version)?;
                     Ok(Box::pin(async move {
-                        let working = async { serve!($on, cx, $module::handle(&cx, request)) };
+                        let working = async { serve!($on, cx, $module::handle(&cx, $(group!(_services, $group),)* request)) };
                         let (answer, pause_ms) = cx.timed(working).await;
                         IntoOutcome::<<Request as ottla_schema::Request>::Answer>::into_outcome(answer, cx.prefix, pause_ms)
                     }))
@@ -190,82 +201,82 @@ macro_rules! apis {
 }
 
 apis! {
-    Broker produce produce_request::ProduceRequest 0..=13;
-    Broker fetch fetch_request::FetchRequest 4..=18;
-    Broker list_offsets list_offsets_request::ListOffsetsRequest 1..=11;
-    Broker metadata metadata_request::MetadataRequest 0..=13;
-    Both sasl_handshake sasl_handshake_request::SaslHandshakeRequest 0..=1;
-    Both sasl_authenticate sasl_authenticate_request::SaslAuthenticateRequest 0..=2;
-    Both api_versions api_versions_request::ApiVersionsRequest 0..=4;
-    Both create_topics create_topics_request::CreateTopicsRequest 2..=7;
-    Both delete_topics delete_topics_request::DeleteTopicsRequest 1..=6;
-    Broker delete_records delete_records_request::DeleteRecordsRequest 0..=2;
-    Broker init_producer_id init_producer_id_request::InitProducerIdRequest 0..=5;
-    Broker add_partitions_to_txn add_partitions_to_txn_request::AddPartitionsToTxnRequest 0..=5;
-    Broker add_offsets_to_txn add_offsets_to_txn_request::AddOffsetsToTxnRequest 0..=4;
-    Broker end_txn end_txn_request::EndTxnRequest 0..=5;
-    Broker offset_for_leader_epoch offset_for_leader_epoch_request::OffsetForLeaderEpochRequest 2..=4;
-    Both describe_configs describe_configs_request::DescribeConfigsRequest 1..=4;
-    Both alter_configs alter_configs_request::AlterConfigsRequest 0..=2;
-    Broker alter_replica_log_dirs alter_replica_log_dirs_request::AlterReplicaLogDirsRequest 1..=2;
-    Broker describe_log_dirs describe_log_dirs_request::DescribeLogDirsRequest 1..=5;
-    Both describe_acls describe_acls_request::DescribeAclsRequest 1..=3;
-    Both create_acls create_acls_request::CreateAclsRequest 1..=3;
-    Both delete_acls delete_acls_request::DeleteAclsRequest 1..=3;
-    Both create_partitions create_partitions_request::CreatePartitionsRequest 0..=3;
-    Both create_delegation_token create_delegation_token_request::CreateDelegationTokenRequest 1..=3;
-    Both renew_delegation_token renew_delegation_token_request::RenewDelegationTokenRequest 1..=2;
-    Both expire_delegation_token expire_delegation_token_request::ExpireDelegationTokenRequest 1..=2;
-    Both describe_delegation_token describe_delegation_token_request::DescribeDelegationTokenRequest 1..=3;
-    Both elect_leaders elect_leaders_request::ElectLeadersRequest 0..=2;
-    Both incremental_alter_configs incremental_alter_configs_request::IncrementalAlterConfigsRequest 0..=1;
-    Both alter_partition_reassignments alter_partition_reassignments_request::AlterPartitionReassignmentsRequest 0..=1;
-    Both list_partition_reassignments list_partition_reassignments_request::ListPartitionReassignmentsRequest 0..=0;
-    Broker describe_client_quotas describe_client_quotas_request::DescribeClientQuotasRequest 0..=1;
-    Both alter_client_quotas alter_client_quotas_request::AlterClientQuotasRequest 0..=1;
-    Both describe_user_scram_credentials describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest 0..=0;
-    Both alter_user_scram_credentials alter_user_scram_credentials_request::AlterUserScramCredentialsRequest 0..=0;
-    Both describe_quorum describe_quorum_request::DescribeQuorumRequest 0..=2;
-    Both update_features update_features_request::UpdateFeaturesRequest 0..=2;
-    Both describe_cluster describe_cluster_request::DescribeClusterRequest 0..=2;
-    Broker describe_producers describe_producers_request::DescribeProducersRequest 0..=0;
-    Broker describe_transactions describe_transactions_request::DescribeTransactionsRequest 0..=0;
-    Broker list_transactions list_transactions_request::ListTransactionsRequest 0..=2;
-    Both unregister_broker unregister_broker_request::UnregisterBrokerRequest 0..=0;
-    Both add_raft_voter add_raft_voter_request::AddRaftVoterRequest 0..=1;
-    Both remove_raft_voter remove_raft_voter_request::RemoveRaftVoterRequest 0..=0;
-    Controller fetch_metadata_log fetch_request::FetchRequest 4..=18;
-    Controller update_raft_voter update_raft_voter_request::UpdateRaftVoterRequest 0..=0;
-    Controller vote vote_request::VoteRequest 0..=2;
-    Controller begin_quorum_epoch begin_quorum_epoch_request::BeginQuorumEpochRequest 0..=1;
-    Controller end_quorum_epoch end_quorum_epoch_request::EndQuorumEpochRequest 0..=1;
-    Controller alter_partition alter_partition_request::AlterPartitionRequest 2..=3;
-    Controller envelope envelope_request::EnvelopeRequest 0..=0;
-    Controller fetch_snapshot fetch_snapshot_request::FetchSnapshotRequest 0..=1;
-    Controller broker_registration broker_registration_request::BrokerRegistrationRequest 0..=4;
-    Controller broker_heartbeat broker_heartbeat_request::BrokerHeartbeatRequest 0..=2;
-    Controller allocate_producer_ids allocate_producer_ids_request::AllocateProducerIdsRequest 0..=0;
-    Controller controller_registration controller_registration_request::ControllerRegistrationRequest 0..=0;
-    Controller assign_replicas_to_dirs assign_replicas_to_dirs_request::AssignReplicasToDirsRequest 0..=0;
-    Broker offset_commit offset_commit_request::OffsetCommitRequest 2..=10;
-    Broker offset_fetch offset_fetch_request::OffsetFetchRequest 1..=10;
-    Broker find_coordinator find_coordinator_request::FindCoordinatorRequest 0..=6;
-    Broker join_group join_group_request::JoinGroupRequest 0..=9;
-    Broker heartbeat heartbeat_request::HeartbeatRequest 0..=4;
-    Broker leave_group leave_group_request::LeaveGroupRequest 0..=5;
-    Broker sync_group sync_group_request::SyncGroupRequest 0..=5;
-    Broker describe_groups describe_groups_request::DescribeGroupsRequest 0..=6;
-    Broker list_groups list_groups_request::ListGroupsRequest 0..=5;
-    Broker delete_groups delete_groups_request::DeleteGroupsRequest 0..=2;
-    Broker offset_delete offset_delete_request::OffsetDeleteRequest 0..=0;
-    Broker consumer_group_heartbeat consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest 0..=1;
-    Broker consumer_group_describe consumer_group_describe_request::ConsumerGroupDescribeRequest 0..=1;
-    Broker txn_offset_commit txn_offset_commit_request::TxnOffsetCommitRequest 0..=5;
-    Broker write_txn_markers write_txn_markers_request::WriteTxnMarkersRequest 1..=2;
-    Broker get_telemetry_subscriptions get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest 0..=0;
-    Broker push_telemetry push_telemetry_request::PushTelemetryRequest 0..=0;
-    Broker list_config_resources list_config_resources_request::ListConfigResourcesRequest 0..=1;
-    Broker describe_topic_partitions describe_topic_partitions_request::DescribeTopicPartitionsRequest 0..=0;
+    Broker produce(metadata, partitions, coordinators) produce_request::ProduceRequest 0..=13;
+    Broker fetch(metadata, partitions) fetch_request::FetchRequest 4..=18;
+    Broker list_offsets(metadata, partitions) list_offsets_request::ListOffsetsRequest 1..=11;
+    Broker metadata(metadata, controller) metadata_request::MetadataRequest 0..=13;
+    Both sasl_handshake() sasl_handshake_request::SaslHandshakeRequest 0..=1;
+    Both sasl_authenticate() sasl_authenticate_request::SaslAuthenticateRequest 0..=2;
+    Both api_versions(metadata, controller) api_versions_request::ApiVersionsRequest 0..=4;
+    Both create_topics(controller) create_topics_request::CreateTopicsRequest 2..=7;
+    Both delete_topics(controller) delete_topics_request::DeleteTopicsRequest 1..=6;
+    Broker delete_records(metadata, partitions) delete_records_request::DeleteRecordsRequest 0..=2;
+    Broker init_producer_id(metadata, coordinators) init_producer_id_request::InitProducerIdRequest 0..=5;
+    Broker add_partitions_to_txn(metadata, coordinators) add_partitions_to_txn_request::AddPartitionsToTxnRequest 0..=5;
+    Broker add_offsets_to_txn(metadata, controller, coordinators) add_offsets_to_txn_request::AddOffsetsToTxnRequest 0..=4;
+    Broker end_txn(metadata, coordinators) end_txn_request::EndTxnRequest 0..=5;
+    Broker offset_for_leader_epoch(metadata, partitions) offset_for_leader_epoch_request::OffsetForLeaderEpochRequest 2..=4;
+    Both describe_configs(process, metadata) describe_configs_request::DescribeConfigsRequest 1..=4;
+    Both alter_configs(metadata, controller) alter_configs_request::AlterConfigsRequest 0..=2;
+    Broker alter_replica_log_dirs(metadata, partitions) alter_replica_log_dirs_request::AlterReplicaLogDirsRequest 1..=2;
+    Broker describe_log_dirs(metadata, partitions) describe_log_dirs_request::DescribeLogDirsRequest 1..=5;
+    Both describe_acls(metadata, security) describe_acls_request::DescribeAclsRequest 1..=3;
+    Both create_acls(controller, security) create_acls_request::CreateAclsRequest 1..=3;
+    Both delete_acls(controller, security) delete_acls_request::DeleteAclsRequest 1..=3;
+    Both create_partitions(controller) create_partitions_request::CreatePartitionsRequest 0..=3;
+    Both create_delegation_token(controller) create_delegation_token_request::CreateDelegationTokenRequest 1..=3;
+    Both renew_delegation_token(controller) renew_delegation_token_request::RenewDelegationTokenRequest 1..=2;
+    Both expire_delegation_token(controller) expire_delegation_token_request::ExpireDelegationTokenRequest 1..=2;
+    Both describe_delegation_token(metadata) describe_delegation_token_request::DescribeDelegationTokenRequest 1..=3;
+    Both elect_leaders(controller) elect_leaders_request::ElectLeadersRequest 0..=2;
+    Both incremental_alter_configs(process, metadata, controller) incremental_alter_configs_request::IncrementalAlterConfigsRequest 0..=1;
+    Both alter_partition_reassignments(controller) alter_partition_reassignments_request::AlterPartitionReassignmentsRequest 0..=1;
+    Both list_partition_reassignments(controller) list_partition_reassignments_request::ListPartitionReassignmentsRequest 0..=0;
+    Broker describe_client_quotas(metadata) describe_client_quotas_request::DescribeClientQuotasRequest 0..=1;
+    Both alter_client_quotas(controller) alter_client_quotas_request::AlterClientQuotasRequest 0..=1;
+    Both describe_user_scram_credentials(metadata) describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest 0..=0;
+    Both alter_user_scram_credentials(controller) alter_user_scram_credentials_request::AlterUserScramCredentialsRequest 0..=0;
+    Both describe_quorum(process, controller) describe_quorum_request::DescribeQuorumRequest 0..=2;
+    Both update_features(controller) update_features_request::UpdateFeaturesRequest 0..=2;
+    Both describe_cluster(metadata) describe_cluster_request::DescribeClusterRequest 0..=2;
+    Broker describe_producers(metadata, partitions) describe_producers_request::DescribeProducersRequest 0..=0;
+    Broker describe_transactions(metadata, coordinators) describe_transactions_request::DescribeTransactionsRequest 0..=0;
+    Broker list_transactions(coordinators) list_transactions_request::ListTransactionsRequest 0..=2;
+    Both unregister_broker(controller) unregister_broker_request::UnregisterBrokerRequest 0..=0;
+    Both add_raft_voter(controller) add_raft_voter_request::AddRaftVoterRequest 0..=1;
+    Both remove_raft_voter(controller) remove_raft_voter_request::RemoveRaftVoterRequest 0..=0;
+    Controller fetch_metadata_log(process, controller) fetch_request::FetchRequest 4..=18;
+    Controller update_raft_voter(controller) update_raft_voter_request::UpdateRaftVoterRequest 0..=0;
+    Controller vote(controller) vote_request::VoteRequest 0..=2;
+    Controller begin_quorum_epoch(controller) begin_quorum_epoch_request::BeginQuorumEpochRequest 0..=1;
+    Controller end_quorum_epoch(controller) end_quorum_epoch_request::EndQuorumEpochRequest 0..=1;
+    Controller alter_partition(controller) alter_partition_request::AlterPartitionRequest 2..=3;
+    Controller envelope(services) envelope_request::EnvelopeRequest 0..=0;
+    Controller fetch_snapshot(controller) fetch_snapshot_request::FetchSnapshotRequest 0..=1;
+    Controller broker_registration(controller) broker_registration_request::BrokerRegistrationRequest 0..=4;
+    Controller broker_heartbeat(controller) broker_heartbeat_request::BrokerHeartbeatRequest 0..=2;
+    Controller allocate_producer_ids(controller) allocate_producer_ids_request::AllocateProducerIdsRequest 0..=0;
+    Controller controller_registration(controller) controller_registration_request::ControllerRegistrationRequest 0..=0;
+    Controller assign_replicas_to_dirs(controller) assign_replicas_to_dirs_request::AssignReplicasToDirsRequest 0..=0;
+    Broker offset_commit(metadata, coordinators) offset_commit_request::OffsetCommitRequest 2..=10;
+    Broker offset_fetch(metadata, coordinators) offset_fetch_request::OffsetFetchRequest 1..=10;
+    Broker find_coordinator(metadata, controller, coordinators) find_coordinator_request::FindCoordinatorRequest 0..=6;
+    Broker join_group(process, coordinators) join_group_request::JoinGroupRequest 0..=9;
+    Broker heartbeat(coordinators) heartbeat_request::HeartbeatRequest 0..=4;
+    Broker leave_group(coordinators) leave_group_request::LeaveGroupRequest 0..=5;
+    Broker sync_group(coordinators) sync_group_request::SyncGroupRequest 0..=5;
+    Broker describe_groups(coordinators) describe_groups_request::DescribeGroupsRequest 0..=6;
+    Broker list_groups(coordinators) list_groups_request::ListGroupsRequest 0..=5;
+    Broker delete_groups(coordinators) delete_groups_request::DeleteGroupsRequest 0..=2;
+    Broker offset_delete(metadata, coordinators) offset_delete_request::OffsetDeleteRequest 0..=0;
+    Broker consumer_group_heartbeat(process, metadata, coordinators) consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest 0..=1;
+    Broker consumer_group_describe(metadata, coordinators) consumer_group_describe_request::ConsumerGroupDescribeRequest 0..=1;
+    Broker txn_offset_commit(metadata, partitions, coordinators) txn_offset_commit_request::TxnOffsetCommitRequest 0..=5;
+    Broker write_txn_markers(coordinators) write_txn_markers_request::WriteTxnMarkersRequest 1..=2;
+    Broker get_telemetry_subscriptions(process, metadata) get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest 0..=0;
+    Broker push_telemetry(process, metadata) push_telemetry_request::PushTelemetryRequest 0..=0;
+    Broker list_config_resources(metadata) list_config_resources_request::ListConfigResourcesRequest 0..=1;
+    Broker describe_topic_partitions(metadata) describe_topic_partitions_request::DescribeTopicPartitionsRequest 0..=0;
 }
 
 /// API keys with their last unstable version, which Kafka may still change: InitProducerId v6 (KIP-939).
@@ -275,28 +286,10 @@ const UNSTABLE: &[(i16, i16)] = &[(22, 6)];
 /// metrics.
 pub const UNADVERTISED: &[i16] = &[71, 72];
 
-/// Result of a request.
-pub enum Outcome {
-    Answer(Vec<Part>),
-    /// The batches of a Produce request are appended, and its response waits for followers. The connection may handle further Produce requests
-    /// meanwhile.
-    Later(Rest),
-    /// No response is sent, because the Produce request has `acks=0`.
-    Silence,
-    /// No response is sent, and the connection is closed for this reason.
-    Close(String),
-}
-
 /// Return value of a handler: usually just the response `T`.
 trait IntoOutcome<T> {
     /// `pause_ms`: the throttle time that the response has to report at least.
     fn into_outcome(self, prefix: Prefix, pause_ms: i32) -> Outcome;
-}
-
-pub fn encoded<T: Message>(answer: &T, prefix: Prefix) -> Vec<Part> {
-    let mut writer = header::answer(prefix, prefix.version >= T::FIRST_FLEXIBLE, 256);
-    answer.encode(&mut writer, prefix.version);
-    writer.into_parts()
 }
 
 impl<T: Message> IntoOutcome<T> for T {
@@ -306,14 +299,6 @@ impl<T: Message> IntoOutcome<T> for T {
         }
         Outcome::Answer(encoded(&self, prefix))
     }
-}
-
-/// Return value of handlers that do not always respond at once. The variants correspond to those of `Outcome`.
-pub enum Reply<T> {
-    Send(T),
-    Later(Rest),
-    Silence,
-    Close(String),
 }
 
 impl<T: Message> IntoOutcome<T> for Reply<T> {
@@ -354,9 +339,6 @@ impl<T: Failing> Refusable for Reply<T> {
     }
 }
 
-/// Largest frame that is handled on the shared threads. Larger ones take longer and would delay other clients.
-pub const LARGE_FRAME: usize = 64 << 10;
-
 /// Whether the response may be so large that the request has to wait until clients have read earlier responses.
 pub fn may_answer_much(frame: &[u8]) -> bool {
     !is_produce(frame) && memory::is_needed(frame)
@@ -371,34 +353,34 @@ const QUICKLY_DECODED: usize = 256 << 10;
 
 /// Handles one request frame. As in Kafka, an unsupported key or version closes the connection. Only ApiVersions responds with its supported versions
 /// instead.
-pub async fn answer(handles: &Arc<Handles>, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
+pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
     if frame.len() <= LARGE_FRAME {
         let _memory = if memory::is_needed(&frame) {
             memory::share(peer, &frame).await
         } else {
             None
         };
-        return answer_here(handles, peer, frame).await;
+        return answer_here(services, peer, frame).await;
     }
     if is_produce(&frame) {
         // The records are written as they are, so their size does not matter here. Only a request with very many partitions takes long to decode.
-        match begin_within(QUICKLY_DECODED, handles, peer, frame.clone()) {
+        match begin_within(QUICKLY_DECODED, services, peer, frame.clone()) {
             Ok(answering) => return answering.await,
             Err(Refused::Outcome(outcome)) => return outcome,
             Err(Refused::OverBudget) => {}
         }
     }
-    let (handles, peer) = (handles.clone(), peer.clone());
+    let (services, peer) = (services.clone(), peer.clone());
     let answered = aside(async move {
         let _memory = memory::share(&peer, &frame).await;
-        answer_here(&handles, &peer, frame).await
+        answer_here(&services, &peer, frame).await
     });
     let closed = || Outcome::Close("the work on a large request broke off".into());
     answered.await.unwrap_or_else(closed)
 }
 
-async fn answer_here(handles: &Arc<Handles>, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
-    match begin(handles, peer, frame) {
+async fn answer_here(services: &Services, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
+    match begin(services, peer, frame) {
         Ok(answering) => answering.await,
         Err(outcome) => outcome,
     }
@@ -417,20 +399,25 @@ fn find(key: i16, controller: bool) -> Option<&'static Api> {
 }
 
 /// Decodes a request without a limit on memory, and returns the future that handles it.
-fn begin(handles: &Arc<Handles>, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering, Outcome> {
-    begin_within(usize::MAX, handles, peer, frame).map_err(|refused| match refused {
+fn begin<'a>(services: &'a Services, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering<'a>, Outcome> {
+    begin_within(usize::MAX, services, peer, frame).map_err(|refused| match refused {
         Refused::Outcome(outcome) => outcome,
         Refused::OverBudget => Outcome::Close(DecodeError::OverBudget.to_string()),
     })
 }
 
 /// Decodes a request and returns the future that handles it. `budget`: the memory that decoding may use, in bytes.
-fn begin_within(budget: usize, handles: &Arc<Handles>, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering, Refused> {
+fn begin_within<'a>(
+    budget: usize,
+    services: &'a Services,
+    peer: &Arc<Peer>,
+    frame: Bytes,
+) -> Result<Answering<'a>, Refused> {
     let close = |reason: String| Refused::Outcome(Outcome::Close(reason));
     let prefix = Prefix::read(&frame).ok_or_else(|| close("a request without a whole header".into()))?;
     let (key, version) = (prefix.key, prefix.version);
     let api = find(key, peer.controller).ok_or_else(|| close(format!("API key {key} is not served here")))?;
-    if !api.serves(version, handles) {
+    if !api.serves(version, &services.metadata) {
         return Err(match key {
             header::API_VERSIONS => Refused::Outcome(api_versions::refuse(prefix)),
             _ => close(format!("version {version} of API key {key} is not served")),
@@ -446,14 +433,14 @@ fn begin_within(budget: usize, handles: &Arc<Handles>, peer: &Arc<Peer>, frame: 
     };
     let client_id = header::client_id(&mut reader, version >= api.first_flexible).map_err(malformed)?;
     let name = api.name.strip_suffix("Request").unwrap_or(api.name);
-    let authorizer = handles.authorizer.as_ref();
+    let authorizer = services.security.authorizer.as_ref();
     let cx = Context {
-        access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, handles.image(), peer, name))),
-        handles: handles.clone(),
+        access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, services.metadata.image(), peer, name))),
+        usage: services.security.usage.clone(),
         peer: peer.clone(),
         prefix,
         client_id,
         size,
     };
-    (api.run)(cx, reader).map_err(malformed)
+    (api.run)(services, cx, reader).map_err(malformed)
 }

@@ -1,6 +1,7 @@
 //! OffsetCommit (key 8, v2–10): commits offsets of a group. From v10 on, topics are named by id.
 
-use crate::handling::groups::{Rows, only};
+use crate::handling::rows::Rows;
+use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
@@ -17,7 +18,12 @@ use std::sync::Arc;
 
 const FIRST_VERSION_WITH_IDS: i16 = 10;
 
-pub async fn handle(cx: &Context, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    mut request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         let denied = |topic| refused(topic, &topic.partitions, ErrorCode::GroupAuthorizationFailed);
         return OffsetCommitResponse {
@@ -25,7 +31,7 @@ pub async fn handle(cx: &Context, mut request: OffsetCommitRequest) -> OffsetCom
             ..OffsetCommitResponse::default()
         };
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     let asked = std::mem::take(&mut request.topics);
     let mut answered = Answered::default();
     for topic in asked {
@@ -47,8 +53,8 @@ pub async fn handle(cx: &Context, mut request: OffsetCommitRequest) -> OffsetCom
     if !request.topics.is_empty() {
         let request = Arc::new(request);
         let command = Command::Commit(cx.client(), request.clone());
-        let judged = cx.of_group(&request.group_id, command, only!(Commit)).await;
-        let response = answer_to_commit(&cx.handles.config(), &request, judged.flatten());
+        let judged = coordinators.of_group(&request.group_id, command, only!(Commit)).await;
+        let response = answer_to_commit(&metadata.config(), &request, judged.flatten());
         // If nothing was refused before, the coordinator's response is complete. Otherwise both are merged into one row per topic.
         if answered.is_empty() {
             return response;

@@ -1,6 +1,7 @@
 //! OffsetDelete (key 47, v0): deletes a group's committed offsets for topics that it no longer reads.
 
-use crate::handling::groups::{Rows, only};
+use crate::handling::rows::Rows;
+use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -11,14 +12,19 @@ use ottla_schema::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
-pub async fn handle(cx: &Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
     if !cx.allows(Operation::Delete, Resource::Group(&request.group_id)) {
         return OffsetDeleteResponse {
             error_code: ErrorCode::GroupAuthorizationFailed.code(),
             ..OffsetDeleteResponse::default()
         };
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     let mut unknown = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for OffsetDeleteRequestTopic { name, partitions } in request.topics {
@@ -46,7 +52,7 @@ pub async fn handle(cx: &Context, request: OffsetDeleteRequest) -> OffsetDeleteR
         group_id: request.group_id,
         topics,
     });
-    let answer = cx.of_group(&group, command, only!(DeleteOffsets)).await;
+    let answer = coordinators.of_group(&group, command, only!(DeleteOffsets)).await;
     let mut response = answer.unwrap_or_else(|error| OffsetDeleteResponse {
         error_code: error.code(),
         ..OffsetDeleteResponse::default()

@@ -1,7 +1,7 @@
 //! OffsetFetch (key 9, v1–10): the committed offsets of groups. Up to v7 a request names one group, later versions several. From v10 on, topics are
 //! named by id.
 
-use crate::handling::groups::only;
+use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
@@ -22,7 +22,12 @@ const FIRST_VERSION_WITH_IDS: i16 = 10;
 /// First version with an error code for the whole response. Older ones report errors only for each partition.
 const FIRST_VERSION_WITH_ERROR: i16 = 2;
 
-pub async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     let stability = if request.require_stable {
         Stability::Required
     } else {
@@ -35,13 +40,16 @@ pub async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetFetchRes
             ..OffsetFetchRequestGroup::default()
         };
         Asked::default().is_new(&mut asked);
-        return alone(cx.prefix.version, fetch(cx, asked, stability).await);
+        return alone(
+            cx.prefix.version,
+            fetch(cx, metadata, coordinators, asked, stability).await,
+        );
     }
     let mut asked = Asked::default();
     let mut groups = Vec::with_capacity(request.groups.len());
     for mut group in request.groups {
         if asked.is_new(&mut group) {
-            groups.push(fetch(cx, group, stability).await);
+            groups.push(fetch(cx, metadata, coordinators, group, stability).await);
         }
     }
     OffsetFetchResponse {
@@ -85,8 +93,14 @@ fn named(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
     }
 }
 
-async fn fetch(cx: &Context, mut asked: OffsetFetchRequestGroup, stability: Stability) -> OffsetFetchResponseGroup {
-    let (image, by_id) = (cx.handles.image(), cx.prefix.version >= FIRST_VERSION_WITH_IDS);
+async fn fetch(
+    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
+    mut asked: OffsetFetchRequestGroup,
+    stability: Stability,
+) -> OffsetFetchResponseGroup {
+    let (image, by_id) = (metadata.image(), cx.prefix.version >= FIRST_VERSION_WITH_IDS);
     // Only the oldest version needs the topics for an error response.
     let topics = if cx.prefix.version < FIRST_VERSION_WITH_ERROR {
         asked.topics.clone()
@@ -108,7 +122,7 @@ async fn fetch(cx: &Context, mut asked: OffsetFetchRequestGroup, stability: Stab
         unknown.extend(denied.map(|topic| failed(topic, ErrorCode::TopicAuthorizationFailed)));
     }
     let command = Command::FetchOffsets(asked, stability);
-    let mut answer = match cx.of_group(&group_id, command, only!(FetchOffsets)).await {
+    let mut answer = match coordinators.of_group(&group_id, command, only!(FetchOffsets)).await {
         Ok(answer) => answer,
         Err(error) => return group_error(group_id, topics, error),
     };

@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch (key 23, v2–4): the end offset of a leader epoch, with which followers and consumers find the point where logs diverge
 //! (KIP-320).
 
+use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -11,8 +12,13 @@ use ottla_schema::offset_for_leader_epoch_response::{
 };
 use tokio::task::coop::consume_budget;
 
-pub async fn handle(cx: &Context, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
-    let image = cx.handles.image();
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    request: OffsetForLeaderEpochRequest,
+) -> OffsetForLeaderEpochResponse {
+    let image = metadata.image();
     let (mut topics, mut denied) = (Vec::with_capacity(request.topics.len()), Vec::new());
     // Followers send this request, too. They need ClusterAction on the cluster instead of Describe on each topic.
     let is_broker = cx.would_allow(Operation::ClusterAction, Resource::Cluster);
@@ -32,16 +38,16 @@ pub async fn handle(cx: &Context, request: OffsetForLeaderEpochRequest) -> Offse
             });
             continue;
         }
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut results = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
             // A request may name hundreds of thousands of partitions, so other clients on this thread get their turn in between.
             consume_budget().await;
-            let found = find(cx, &image, &topic.topic, &asked);
+            let found = find(partitions, &image, &topic.topic, &asked);
             let nothing = EpochEndOffset {
                 partition: asked.partition,
                 ..EpochEndOffset::default()
             };
-            partitions.push(match found {
+            results.push(match found {
                 Ok((leader_epoch, end_offset)) => EpochEndOffset {
                     leader_epoch,
                     end_offset,
@@ -55,7 +61,7 @@ pub async fn handle(cx: &Context, request: OffsetForLeaderEpochRequest) -> Offse
         }
         topics.push(OffsetForLeaderTopicResult {
             topic: topic.topic,
-            partitions,
+            partitions: results,
         });
     }
     topics.append(&mut denied);
@@ -66,13 +72,13 @@ pub async fn handle(cx: &Context, request: OffsetForLeaderEpochRequest) -> Offse
 }
 
 fn find(
-    cx: &Context,
+    partitions: &Partitions,
     image: &Image,
     topic: &str,
     asked: &OffsetForLeaderPartition,
 ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
     let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let partition = cx.handles.replicas.find(image, id, asked.partition)?;
+    let partition = partitions.replicas.find(image, id, asked.partition)?;
     partition.check_leadership(asked.current_leader_epoch)?;
     Ok(partition.epoch_end(asked.leader_epoch))
 }

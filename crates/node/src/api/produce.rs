@@ -5,14 +5,15 @@
 
 mod transactional;
 
-use crate::api;
-use crate::api::Reply;
 use crate::api::produce::transactional::{Proofs, Transactional};
 use crate::handling::leaders::Leaders;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::{Appended, Partition};
 use crate::replication::transactions::Proof;
+use crate::services::{Coordination, Metadata, Partitions};
 use crate::session::context::Context;
+use crate::session::outcome::{Reply, encoded};
+use crate::session::peer::Peer;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::blocking::unless_long;
@@ -40,7 +41,13 @@ const ALL: i16 = -1;
 /// Only clients with this client id may write to internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-pub async fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Arc<Metadata>,
+    partitions: &Partitions,
+    coordinators: &Coordination,
+    request: ProduceRequest,
+) -> Reply<ProduceResponse> {
     if let Err(rejection) = check_framing(&request) {
         return refuse_whole(&request, &rejection);
     }
@@ -52,14 +59,15 @@ pub async fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceRespo
         let rejection = Rejection::new(ErrorCode::TransactionalIdAuthorizationFailed, "");
         return refuse_whole(&request, &rejection);
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     let proofs = match transactional {
         Transactional::No | Transactional::Several => Proofs::default(),
         // Boxed, so that the futures of requests without transactions stay small.
-        Transactional::One(..) => Box::pin(Proofs::collect(cx, &image, &request)).await,
+        Transactional::One(..) => Box::pin(Proofs::collect(cx, partitions, coordinators, &image, &request)).await,
     };
     let mut appender = Appender {
         cx,
+        partitions,
         image: &image,
         acks: request.acks,
         transactional,
@@ -85,28 +93,31 @@ pub async fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceRespo
     let (to_flush, to_commit, is_numbered) = (appender.to_flush, appender.to_commit, appender.is_numbered);
     drop(request.topic_data);
     if !to_flush.is_empty() {
-        flush(cx, to_flush, &mut response).await;
+        flush(partitions, to_flush, &mut response).await;
     }
     if request.acks == 0 {
         // Without a response the client would not learn of a throttle time, so the request quota does not count this request.
         cx.peer.exempt();
         return unanswered(&response);
     }
+    let version = cx.prefix.version;
     if to_commit.is_empty() {
-        name_leaders(cx, &image, &mut response);
+        name_leaders(metadata, &cx.peer, version, &image, &mut response);
         return Reply::Send(response);
     }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     if is_numbered || size(&response) > MOST_LATER {
         // Boxed, so that the futures of other requests stay small.
-        Box::pin(wait_for_followers(cx, to_commit, deadline, &mut response)).await;
+        Box::pin(wait_for_followers(to_commit, deadline, &mut response)).await;
+        name_leaders(metadata, &cx.peer, version, &metadata.image(), &mut response);
         return Reply::Send(response);
     }
-    let cx = cx.clone();
+    let (metadata, peer, prefix) = (metadata.clone(), cx.peer.clone(), cx.prefix);
     Reply::Later(Box::pin(async move {
-        wait_for_followers(&cx, to_commit, deadline, &mut response).await;
-        response.throttle_time_ms = response.throttle_time_ms.max(cx.peer.muted_ms());
-        api::encoded(&response, cx.prefix)
+        wait_for_followers(to_commit, deadline, &mut response).await;
+        name_leaders(&metadata, &peer, version, &metadata.image(), &mut response);
+        response.throttle_time_ms = response.throttle_time_ms.max(peer.muted_ms());
+        encoded(&response, prefix)
     }))
 }
 
@@ -211,8 +222,8 @@ fn answer_at(
 static FLUSHING: Semaphore = Semaphore::const_new(128);
 
 /// Flushes the logs of these batches before they are acknowledged, as `flush.messages` requires.
-async fn flush(cx: &Context, to_flush: Vec<ToFlush>, response: &mut ProduceResponse) {
-    let now = cx.handles.clock.now();
+async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut ProduceResponse) {
+    let now = partitions.clock.now();
     let places: Vec<_> = to_flush.iter().map(|appended| appended.place).collect();
     // The semaphore is never closed.
     let _turn = FLUSHING.acquire().await;
@@ -232,7 +243,7 @@ async fn flush(cx: &Context, to_flush: Vec<ToFlush>, response: &mut ProduceRespo
 
 /// Waits until all in-sync replicas have these batches, and adds errors to the response. The batches are in the log already, so the order of waiting
 /// does not matter.
-async fn wait_for_followers(cx: &Context, to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
+async fn wait_for_followers(to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
     for ToCommit {
         partition,
         uncommitted,
@@ -248,7 +259,6 @@ async fn wait_for_followers(cx: &Context, to_commit: Vec<ToCommit>, deadline: In
             answer.error_code = error.code();
         }
     }
-    name_leaders(cx, &cx.handles.image(), response);
 }
 
 /// Position of a partition in the request and in its response: index of the topic, and index of the partition within the topic.
@@ -292,6 +302,7 @@ fn is_kept_from(cx: &Context, topic: &str) -> bool {
 /// Appends the batches of one request, and collects those that need more work.
 struct Appender<'a> {
     cx: &'a Context,
+    partitions: &'a Partitions,
     image: &'a Image,
     acks: i16,
     transactional: Transactional,
@@ -358,9 +369,9 @@ impl Appender<'_> {
         if self.transactional == Transactional::Several {
             return Err(transactional::several());
         }
-        let partition = self.cx.handles.replicas.find(self.image, id, data.index)?;
+        let partition = self.partitions.replicas.find(self.image, id, data.index)?;
         let proof = self.proofs.at(place, self.cx.prefix.version)?;
-        let now = self.cx.handles.clock.now();
+        let now = self.partitions.clock.now();
         match unless_long(|| partition.append(records, self.acks == ALL, proof, now)) {
             Some(appended) => self.note(&partition, records.len(), place, appended),
             None => {
@@ -377,7 +388,7 @@ impl Appender<'_> {
     }
 
     async fn append_large(&mut self, large: &ToAppend) -> Result<Appended, Refusal> {
-        let now = self.cx.handles.clock.now();
+        let now = self.partitions.clock.now();
         let accepted = validate_aside(&large.partition, &large.records, now).await;
         let append = |accepted| {
             let partition = &large.partition;
@@ -510,11 +521,11 @@ fn unanswered(response: &ProduceResponse) -> Reply<ProduceResponse> {
 const FIRST_WITH_LEADERS: i16 = 10;
 
 /// Adds the current leaders of partitions that this broker does not lead, so that the producer need not ask for metadata first (KIP-951).
-fn name_leaders(cx: &Context, image: &Image, response: &mut ProduceResponse) {
-    if cx.prefix.version < FIRST_WITH_LEADERS {
+fn name_leaders(metadata: &Metadata, peer: &Peer, version: i16, image: &Image, response: &mut ProduceResponse) {
+    if version < FIRST_WITH_LEADERS {
         return;
     }
-    let mut leaders = Leaders::new(cx, image);
+    let mut leaders = Leaders::new(metadata, peer, image);
     for topic in &mut response.responses {
         let id = match topic.topic_id {
             Uuid::ZERO => image.topic_id(&topic.name).unwrap_or_default(),

@@ -2,7 +2,8 @@
 
 use crate::handling::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -11,10 +12,11 @@ use ottla_schema::renew_delegation_token_response::RenewDelegationTokenResponse;
 
 pub async fn handle(
     cx: &Context,
+    controller: &ControllerAccess,
     request: RenewDelegationTokenRequest,
 ) -> Result<RenewDelegationTokenResponse, Stopped> {
     if may_ask(cx) {
-        return cx.control(request).await;
+        return controller.control(cx, request).await;
     }
     Ok(RenewDelegationTokenResponse {
         error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),

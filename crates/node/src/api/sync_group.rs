@@ -1,6 +1,6 @@
 //! SyncGroup (key 14, v0–5): the leader sends the assignment, and each member receives its part.
 
-use crate::handling::groups::only;
+use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -8,7 +8,7 @@ use ottla_decisions::group::Command;
 use ottla_schema::sync_group_request::SyncGroupRequest;
 use ottla_schema::sync_group_response::SyncGroupResponse;
 
-pub async fn handle(cx: &Context, request: SyncGroupRequest) -> SyncGroupResponse {
+pub async fn handle(cx: &Context, coordinators: &Coordination, request: SyncGroupRequest) -> SyncGroupResponse {
     // Both fields are required from v5 on.
     if cx.prefix.version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return refuse(ErrorCode::InconsistentGroupProtocol);
@@ -18,7 +18,7 @@ pub async fn handle(cx: &Context, request: SyncGroupRequest) -> SyncGroupRespons
     }
     let group = request.group_id.clone();
     let command = Command::Sync(cx.client(), request);
-    let answer = cx.of_group(&group, command, only!(Sync)).await;
+    let answer = coordinators.of_group(&group, command, only!(Sync)).await;
     answer.unwrap_or_else(refuse)
 }
 

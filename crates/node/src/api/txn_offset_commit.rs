@@ -4,8 +4,9 @@
 
 use crate::coordinator::transactional::Within;
 use crate::handling::enlisting::{Ability, Writer, Written, enlist};
-use crate::handling::groups::{Rows, only};
+use crate::handling::rows::Rows;
 use crate::replication::transactions::Proof;
+use crate::services::{Coordination, Metadata, Partitions, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
@@ -25,7 +26,13 @@ const KNOWS_LOADING: i16 = 2;
 /// Batches that a group coordinator writes have no sequence numbers.
 const NO_SEQUENCE: i32 = -1;
 
-pub async fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    coordinators: &Coordination,
+    mut request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
     let id = Resource::TransactionalId(&request.transactional_id);
     if !cx.allows(Operation::Write, id) {
         return denied(request, ErrorCode::TransactionalIdAuthorizationFailed);
@@ -33,7 +40,7 @@ pub async fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> TxnOff
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return denied(request, ErrorCode::GroupAuthorizationFailed);
     }
-    let image = cx.handles.image();
+    let image = metadata.image();
     let mut answered: Rows<CompactString, TxnOffsetCommitResponseTopic> = Rows::default();
     let asked = std::mem::take(&mut request.topics);
     for topic in asked {
@@ -54,13 +61,15 @@ pub async fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> TxnOff
     }
     if !request.topics.is_empty() {
         let request = Arc::new(request);
-        let judged = commit(cx, &image, &request).await.map_err(|error| match error {
-            ErrorCode::CoordinatorLoadInProgress if cx.prefix.version < KNOWS_LOADING => {
-                ErrorCode::CoordinatorNotAvailable
-            }
-            error => error,
-        });
-        let response = answer_to_transactional_commit(&cx.handles.config(), &request, judged);
+        let judged = commit(cx, partitions, coordinators, &image, &request)
+            .await
+            .map_err(|error| match error {
+                ErrorCode::CoordinatorLoadInProgress if cx.prefix.version < KNOWS_LOADING => {
+                    ErrorCode::CoordinatorNotAvailable
+                }
+                error => error,
+            });
+        let response = answer_to_transactional_commit(&metadata.config(), &request, judged);
         if answered.is_empty() {
             return response;
         }
@@ -122,17 +131,25 @@ fn merge(answered: &mut Rows<CompactString, TxnOffsetCommitResponseTopic>, topic
     row.partitions.extend(topic.partitions);
 }
 
-async fn commit(cx: &Context, image: &Image, request: &Arc<TxnOffsetCommitRequest>) -> Result<(), ErrorCode> {
+async fn commit(
+    cx: &Context,
+    partitions: &Partitions,
+    coordinators: &Coordination,
+    image: &Image,
+    request: &Arc<TxnOffsetCommitRequest>,
+) -> Result<(), ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
     if request.producer_id == NO_PRODUCER_ID {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    let groups = &cx.handles.groups;
+    let groups = &coordinators.groups;
     let index = groups.partition_of(image, &request.group_id);
     let index = index.ok_or(ErrorCode::NotCoordinator)?;
-    let proof = prove(cx, image, request, index).await.map_err(of_coordinator)?;
+    let proof = prove(cx, partitions, coordinators, image, request, index)
+        .await
+        .map_err(of_coordinator)?;
     let within = Within {
         producer_id: request.producer_id,
         producer_epoch: request.producer_epoch,
@@ -144,11 +161,18 @@ async fn commit(cx: &Context, image: &Image, request: &Arc<TxnOffsetCommitReques
 }
 
 /// Returns the proof that the transaction may write to the partition that stores the group's offsets.
-async fn prove(cx: &Context, image: &Image, request: &TxnOffsetCommitRequest, index: i32) -> Result<Proof, ErrorCode> {
-    let topic = image.topic_id(cx.handles.groups.topic());
+async fn prove(
+    cx: &Context,
+    partitions: &Partitions,
+    coordinators: &Coordination,
+    image: &Image,
+    request: &TxnOffsetCommitRequest,
+    index: i32,
+) -> Result<Proof, ErrorCode> {
+    let topic = image.topic_id(coordinators.groups.topic());
     let topic = topic.ok_or(ErrorCode::NotLeaderOrFollower)?;
     let written = Written {
-        partition: cx.handles.replicas.find(image, topic, index)?,
+        partition: partitions.replicas.find(image, topic, index)?,
         first_sequence: NO_SEQUENCE,
     };
     let writer = Writer {
@@ -161,7 +185,7 @@ async fn prove(cx: &Context, image: &Image, request: &TxnOffsetCommitRequest, in
             5.. => Ability::Add,
         },
     };
-    let proven = enlist(cx, image, &writer, &[written]).await;
+    let proven = enlist(coordinators, image, &writer, &[written]).await;
     proven.into_iter().next().unwrap_or(Err(ErrorCode::UnknownServerError))
 }
 

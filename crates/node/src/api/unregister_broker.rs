@@ -1,15 +1,20 @@
 //! UnregisterBroker (key 64, v0): removes the registration of a broker that will not come back (KIP-500).
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_schema::unregister_broker_response::UnregisterBrokerResponse;
 
-pub async fn handle(cx: &Context, request: UnregisterBrokerRequest) -> Result<UnregisterBrokerResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: UnregisterBrokerRequest,
+) -> Result<UnregisterBrokerResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for UnregisterBrokerRequest {

@@ -1,15 +1,20 @@
 //! UpdateFeatures (key 57, v0–2): changes the levels of the cluster's features (KIP-584).
 
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, Controlled};
+use crate::services::{Controlled, ControllerAccess};
+use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_schema::update_features_request::UpdateFeaturesRequest;
 use ottla_schema::update_features_response::UpdateFeaturesResponse;
 
-pub async fn handle(cx: &Context, request: UpdateFeaturesRequest) -> Result<UpdateFeaturesResponse, Stopped> {
-    cx.control(request).await
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: UpdateFeaturesRequest,
+) -> Result<UpdateFeaturesResponse, Stopped> {
+    controller.control(cx, request).await
 }
 
 impl Controlled for UpdateFeaturesRequest {

@@ -5,13 +5,18 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::update_raft_voter_request::{KRaftVersionFeature, UpdateRaftVoterRequest};
 use ottla_schema::update_raft_voter_response::{CurrentLeader, UpdateRaftVoterResponse};
 
-pub async fn handle(cx: &Context, request: UpdateRaftVoterRequest) -> Result<UpdateRaftVoterResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: UpdateRaftVoterRequest,
+) -> Result<UpdateRaftVoterResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     let status = quorum.status();
     let mut current_leader = CurrentLeader {
         leader_id: status.leader_id,

@@ -5,14 +5,19 @@
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::vote_request;
 use ottla_schema::vote_request::VoteRequest;
 use ottla_schema::vote_response::{NodeEndpoint, PartitionData, TopicData, VoteResponse};
 
-pub async fn handle(cx: &Context, request: VoteRequest) -> Result<VoteResponse, Stopped> {
-    let quorum = quorum_requests::led(cx)?;
+pub async fn handle(
+    cx: &Context,
+    controller: &ControllerAccess,
+    request: VoteRequest,
+) -> Result<VoteResponse, Stopped> {
+    let quorum = quorum_requests::led(controller)?;
     if quorum_requests::is_other_cluster(quorum, request.cluster_id.as_ref()) {
         return Ok(refused(ErrorCode::InconsistentClusterId));
     }

@@ -3,7 +3,7 @@
 use crate::broker::absolute;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::ImageListener;
-use crate::session::context::Handles;
+use crate::services::Services;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery};
@@ -13,39 +13,39 @@ use tracing::warn;
 
 /// Receives each change of the metadata and passes it to the parts of this broker.
 pub struct Changed {
-    handles: Arc<Handles>,
+    services: Arc<Services>,
     fetchers: Arc<Fetchers>,
     /// Whether the logs are open, so that partitions can be given their roles.
     hosts: AtomicBool,
 }
 
 impl Changed {
-    pub fn new(handles: Arc<Handles>, fetchers: Arc<Fetchers>) -> Changed {
+    pub fn new(services: Arc<Services>, fetchers: Arc<Fetchers>) -> Changed {
         let changed = Changed {
-            handles,
+            services,
             fetchers,
             hosts: AtomicBool::new(false),
         };
-        changed.cordon(&changed.handles.config());
+        changed.cordon(&changed.services.metadata.config());
         changed
     }
 
     /// Called once the logs are open. From the next change on, which must cover the whole image, partitions follow the metadata.
     pub fn host(&self) {
-        let (image, now) = (self.handles.image(), self.handles.clock.now());
-        self.handles.hosting.drop_what_left(&image, now);
+        let (image, now) = (self.services.metadata.image(), self.services.process.clock.now());
+        self.services.partitions.hosting.drop_what_left(&image, now);
         self.hosts.store(true, Ordering::Release);
     }
 
     /// Marks the log dirs that get no new partitions (KIP-1066).
     fn cordon(&self, config: &BrokerConfig) {
         let cordoned = config.cordoned_log_dirs().iter().map(|path| absolute(path));
-        self.handles.hosting.dirs.set_cordoned(cordoned);
+        self.services.partitions.hosting.dirs.set_cordoned(cordoned);
     }
 
     /// Counts new unclean leader elections. The published image is still the previous one, so the two can be compared.
     fn count_unclean_elections(&self, image: &Image, changes: &Changes) {
-        let before = self.handles.image();
+        let before = self.services.metadata.image();
         let is_unclean = |(topic, index): &&(Uuid, PartitionId)| {
             let recovers = |image: &Image| {
                 let partition = image.partition(*topic, *index);
@@ -54,7 +54,8 @@ impl Changed {
             recovers(image) && !recovers(&before)
         };
         let count = changes.partitions.iter().filter(is_unclean).count();
-        self.handles
+        self.services
+            .metadata
             .unclean_elections
             .fetch_add(count as u64, Ordering::Relaxed);
     }
@@ -69,8 +70,8 @@ impl Changed {
                 .collect()
         };
         let for_all = stored(ConfigResource::all_brokers());
-        let for_this = stored(ConfigResource::broker(self.handles.node_id));
-        let update = self.handles.live().with(&for_all, &for_this);
+        let for_this = stored(ConfigResource::broker(self.services.metadata.node_id));
+        let update = self.services.metadata.live().with(&for_all, &for_this);
         update.warnings.iter().for_each(|warning| warn!("{warning}"));
         let live = Arc::new(update.config);
         // Key stores are read again even if only the files have changed, because setting the same location again asks for that. At a start, this
@@ -83,7 +84,7 @@ impl Changed {
             .iter()
             .for_each(|reason| warn!("{reason}; what was there before stays"));
         self.cordon(live.current());
-        self.handles.live.send_replace(live.clone());
+        self.services.metadata.live.send_replace(live.clone());
         live
     }
 }
@@ -93,20 +94,20 @@ impl ImageListener for Changed {
         self.count_unclean_elections(image, changes);
         let own = [
             ConfigResource::all_brokers(),
-            ConfigResource::broker(self.handles.node_id),
+            ConfigResource::broker(self.services.metadata.node_id),
         ];
         let live = if own.iter().any(|resource| changes.configs.contains(resource)) {
             self.update_config(image)
         } else {
-            self.handles.live()
+            self.services.metadata.live()
         };
         if !self.hosts.load(Ordering::Acquire) {
             return;
         }
-        let now = self.handles.clock.now();
-        self.handles.hosting.apply(image, changes, &live, now);
+        let now = self.services.process.clock.now();
+        self.services.partitions.hosting.apply(image, changes, &live, now);
         self.fetchers.follow(image, changes);
-        self.handles.groups.follow(image, changes);
-        self.handles.transactions.follow(image, changes);
+        self.services.coordinators.groups.follow(image, changes);
+        self.services.coordinators.transactions.follow(image, changes);
     }
 }

@@ -10,7 +10,7 @@ use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::metadata_store::{MetadataStore, StoreSettings};
 use crate::quorum::remote_controller::{FORWARDING_PATIENCE, RemoteController};
 use crate::quorum::remote_log::{RemoteLog, RemoteSettings};
-use crate::session::context::ControllerAt;
+use crate::services::ControllerAt;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
@@ -20,10 +20,15 @@ use std::sync::Arc;
 use tracing::{error, warn};
 
 /// The node's access to its metadata log and its controller.
-pub struct Cluster {
+pub struct ClusterAccess {
     pub log: Arc<dyn MetadataLog>,
     pub controller: ControllerAt,
     pub channel: Arc<dyn ControllerChannel>,
+}
+
+/// A metadata log that was opened.
+pub struct Cluster {
+    pub access: ClusterAccess,
     pub engine: Engine,
 }
 
@@ -47,9 +52,11 @@ impl Cluster {
         if config.roles.controller {
             let quorum = lead(config, folders, sockets, clock).map_err(|error| failed(&error))?;
             return Ok(Cluster {
-                log: Arc::new(quorum.handle()),
-                controller: ControllerAt::Here(quorum.handle()),
-                channel: Arc::new(LocalChannel::new(quorum.handle())),
+                access: ClusterAccess {
+                    log: Arc::new(quorum.handle()),
+                    controller: ControllerAt::Here(quorum.handle()),
+                    channel: Arc::new(LocalChannel::new(quorum.handle())),
+                },
                 engine: Engine::Leads(quorum),
             });
         }
@@ -62,9 +69,11 @@ impl Cluster {
             FORWARDING_PATIENCE,
         ));
         Ok(Cluster {
-            log: Arc::new(remote.handle()),
-            controller: ControllerAt::Elsewhere(controller.clone()),
-            channel: controller,
+            access: ClusterAccess {
+                log: Arc::new(remote.handle()),
+                controller: ControllerAt::Elsewhere(controller.clone()),
+                channel: controller,
+            },
             engine: Engine::Follows(remote),
         })
     }

@@ -13,7 +13,7 @@ use crate::net::connection::Limits;
 use crate::net::connection_limits::Quotas;
 use crate::net::listener::Listener;
 use crate::net::{connection_limits, listener};
-use crate::session::context::Handles;
+use crate::services::Services;
 use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::critical_task;
@@ -43,7 +43,7 @@ struct Open {
 
 /// The state of the task that runs the listeners.
 struct Listeners {
-    handles: Arc<Handles>,
+    services: Arc<Services>,
     buffers: Arc<Buffers>,
     limits: Limits,
     /// Index 0 is for the broker, and index 1 for the controller. They are separate, so that clients of the broker cannot use up the controller's
@@ -61,11 +61,11 @@ struct Listeners {
 impl Listening {
     /// Opens the controller's listeners. Those for clients follow with `serve_clients`. `most`: the maximum number of connections that the system
     /// allows.
-    pub async fn start(sockets: Vec<Bound>, handles: &Arc<Handles>, most: usize) -> Listening {
-        let mut live = handles.live.subscribe();
+    pub async fn start(sockets: Vec<Bound>, services: &Arc<Services>, most: usize) -> Listening {
+        let mut live = services.metadata.live.subscribe();
         let config = live.borrow_and_update().current().clone();
         let mut listeners = Listeners {
-            handles: handles.clone(),
+            services: services.clone(),
             buffers: Arc::new(Buffers::default()),
             limits: limits(&config),
             quotas: quotas_of(&config, most).await.map(Quotas::new),
@@ -152,7 +152,7 @@ impl Listeners {
     }
 
     fn serve(&mut self, bound: Bound) {
-        let config = self.handles.config();
+        let config = self.services.metadata.config();
         let anywhere = !bound.controller && config.answers_anywhere(&bound.endpoint);
         let secure = bound.endpoint.protocol.uses_tls();
         let authenticates = bound.endpoint.protocol.uses_sasl();
@@ -170,8 +170,8 @@ impl Listeners {
             budget: self.budgets[usize::from(bound.controller)].clone(),
         };
         let (stop, stopping) = watch::channel(false);
-        let (handles, buffers) = (self.handles.clone(), self.buffers.clone());
-        let serving = listener::serve(bound.socket, Arc::new(listener), handles, buffers, stopping);
+        let (services, buffers) = (self.services.clone(), self.buffers.clone());
+        let serving = listener::serve(bound.socket, Arc::new(listener), services, buffers, stopping);
         let open = Open {
             stop,
             serving: critical_task::spawn("a listener", serving),

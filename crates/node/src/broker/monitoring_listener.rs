@@ -4,7 +4,7 @@ use crate::broker::sockets::Bound;
 use crate::broker::{Failure, sockets};
 use crate::monitoring;
 use crate::monitoring::{Connections, Watched};
-use crate::session::context::Handles;
+use crate::services::Services;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::HTTP_LISTENER;
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};
@@ -61,9 +61,9 @@ pub fn own_address(config: &BrokerConfig, sockets: &[Bound]) -> Address {
 
 impl Watching {
     /// `own`: the address at which the web page can reach this broker.
-    pub fn start(socket: TcpListener, handles: &Arc<Handles>, connections: Connections, own: Address) -> Watching {
+    pub fn start(socket: TcpListener, services: &Arc<Services>, connections: Connections, own: Address) -> Watching {
         let (stop, stopping) = watch::channel(false);
-        let watched = Arc::new(Watched::new(handles.clone(), connections, own));
+        let watched = Arc::new(Watched::new(services.clone(), connections, own));
         let serving = system::spawn(monitoring::serve(socket, watched.clone(), stopping));
         Watching { watched, stop, serving }
     }

@@ -7,7 +7,7 @@ use crate::broker::Failure;
 use crate::broker::changes::Changed;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::Observer;
-use crate::session::context::Handles;
+use crate::services::Services;
 use ottla_base::critical_task;
 use ottla_base::system;
 use ottla_decisions::metadata::Image;
@@ -29,10 +29,10 @@ pub struct Observing {
 
 impl Observing {
     /// `image`: the state of the cluster when the logs are opened. It decides which partition folders belong to this broker.
-    pub fn start(observer: Observer, handles: Arc<Handles>, fetchers: Arc<Fetchers>, image: Arc<Image>) -> Observing {
+    pub fn start(observer: Observer, services: Arc<Services>, fetchers: Arc<Fetchers>, image: Arc<Image>) -> Observing {
         let (told, hosting) = oneshot::channel();
-        let listener = Arc::new(Changed::new(handles.clone(), fetchers));
-        let following = observe(observer, handles, listener, image, told);
+        let listener = Arc::new(Changed::new(services.clone(), fetchers));
+        let following = observe(observer, services, listener, image, told);
         let task = critical_task::spawn("following the metadata", following);
         Observing { task, hosting }
     }
@@ -50,13 +50,13 @@ impl Observing {
 
 async fn observe(
     mut observer: Observer,
-    handles: Arc<Handles>,
+    services: Arc<Services>,
     listener: Arc<Changed>,
     image: Arc<Image>,
     told: oneshot::Sender<Result<(), Failure>>,
 ) {
-    let published = handles.published.clone();
-    let (mut opened, opening) = (Ok(()), open_logs(&handles, &image));
+    let published = services.metadata.published.clone();
+    let (mut opened, opening) = (Ok(()), open_logs(&services, &image));
     let opening = async { opened = opening.await };
     let goes_on = observer.run_until(listener.clone(), &published, opening).await;
     if opened.is_err() {
@@ -76,25 +76,28 @@ async fn observe(
 }
 
 /// Opens all existing logs of this broker, and logs the progress.
-async fn open_logs(handles: &Arc<Handles>, image: &Arc<Image>) -> Result<(), Failure> {
-    if !handles.config().roles.broker {
+async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), Failure> {
+    if !services.metadata.config().roles.broker {
         return Ok(());
     }
-    let (loading, image) = (handles.clone(), image.clone());
-    let load = move || loading.hosting.load(&image, &loading.config(), loading.clock.now());
+    let (loading, image) = (services.clone(), image.clone());
+    let load = move || {
+        let (config, now) = (loading.metadata.config(), loading.process.clock.now());
+        loading.partitions.hosting.load(&image, &config, now)
+    };
     let mut loaded = system::spawn_blocking(load);
     loop {
         if let Ok(ended) = timeout(PROGRESS, &mut loaded).await {
             let failed = |error| format!("the logs could not be opened: {error}");
             ended.map_err(failed)?;
-            let dirs = handles.hosting.dirs.dirs();
+            let dirs = services.partitions.hosting.dirs.dirs();
             return if dirs.iter().any(|dir| dir.is_online()) {
                 Ok(())
             } else {
                 Err("all log dirs are offline: nothing is left to serve".into())
             };
         }
-        let (opened, found) = handles.hosting.dirs.opened();
+        let (opened, found) = services.partitions.hosting.dirs.opened();
         warn!("The logs are recovered after a crash: {opened} of {found} are open.");
     }
 }

@@ -4,7 +4,7 @@ use crate::broker::folders::Folders;
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, random};
 use crate::quorum::active_controller::QuorumHandle;
-use crate::session::context::Handles;
+use crate::services::Services;
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
@@ -21,7 +21,7 @@ use tracing::error;
 /// The request that registers this broker with the controller.
 pub fn registration(
     config: &BrokerConfig,
-    handles: &Handles,
+    services: &Services,
     folders: &Folders,
     sockets: &[Bound],
 ) -> Result<BrokerRegistrationRequest, Failure> {
@@ -35,7 +35,8 @@ pub fn registration(
             security_protocol: endpoint.protocol as i16,
         });
     }
-    let features = handles
+    let features = services
+        .metadata
         .features
         .supported()
         .iter()
@@ -45,7 +46,8 @@ pub fn registration(
             max_supported_version: feature.highest,
         });
     let incarnation_id = Uuid::from_random(random());
-    let previous_broker_epoch = folders.previous_epoch(handles.image().broker(config.node_id).map(|known| &**known));
+    let previous_broker_epoch =
+        folders.previous_epoch(services.metadata.image().broker(config.node_id).map(|known| &**known));
     folders.dirs.begin(incarnation_id);
     Ok(BrokerRegistrationRequest {
         broker_id: config.node_id,
@@ -61,8 +63,8 @@ pub fn registration(
 }
 
 /// The registered log dirs that have failed while their logs were opened.
-pub fn failed_since(registered: &[Uuid], handles: &Handles) -> Vec<Uuid> {
-    let dirs = handles.hosting.dirs.dirs().iter();
+pub fn failed_since(registered: &[Uuid], services: &Services) -> Vec<Uuid> {
+    let dirs = services.partitions.hosting.dirs.dirs().iter();
     let offline = dirs.filter(|dir| !dir.is_online()).filter_map(|dir| dir.id());
     offline.filter(|id| registered.contains(id)).collect()
 }

@@ -1,8 +1,8 @@
 //! Shared by CreateAcls, DescribeAcls and DeleteAcls.
 
-use crate::api::Reply;
 use crate::quorum::active_controller::Stopped;
-use crate::session::context::{Context, ControllerAt};
+use crate::services::{ClientSecurity, ControllerAccess, ControllerAt};
+use crate::session::outcome::Reply;
 use compact_str::CompactString;
 use ottla_decisions::auth::filter::Filter;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
@@ -11,8 +11,8 @@ use ottla_decisions::auth::resource::{Operation, PatternType, Permission, Resour
 pub const UNKNOWN: i8 = 0;
 
 /// Whether ACLs have no effect, because this node is the controller and has no authorizer.
-pub fn is_disabled(cx: &Context) -> bool {
-    matches!(cx.handles.controller, ControllerAt::Here(_)) && cx.handles.authorizer.is_none()
+pub fn is_disabled(controller: &ControllerAccess, security: &ClientSecurity) -> bool {
+    matches!(controller.at, ControllerAt::Here(_)) && security.authorizer.is_none()
 }
 
 /// Creates a filter; `None` if a code is unknown. `codes`: resource type, pattern type, operation and permission. `names`: name of the resource,

@@ -1,8 +1,12 @@
 //! Settings of topics that are created automatically. Internal topics get the settings that their coordinators need.
 
+use crate::services::{ControllerAccess, Metadata};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
+use ottla_decisions::metadata::Image;
 use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use std::sync::Arc;
 
 pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
     let int = |key: &str| config.values().int(key);
@@ -81,6 +85,18 @@ fn of_clients(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
 
 fn to_short(value: i32) -> i16 {
     i16::try_from(value).unwrap_or(i16::MAX)
+}
+
+/// Creates an internal topic if it does not exist yet, and returns the current metadata. The topic is missing there if it could not be created in
+/// time.
+pub async fn image_with(cx: &Context, metadata: &Metadata, controller: &ControllerAccess, topic: &str) -> Arc<Image> {
+    let image = metadata.image();
+    if image.topic(topic).is_some() {
+        return image;
+    }
+    let topic = creatable(&metadata.config(), topic.into());
+    controller.create_internal_topic(cx, topic).await;
+    metadata.image()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use crate::replication::partition::Partition;
 use crate::replication::transactions::{Beginner, Proof};
-use crate::session::context::Context;
+use crate::services::Coordination;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::system::Instant;
@@ -44,8 +44,8 @@ pub struct Written {
 pub type Proven = Vec<Result<Proof, ErrorCode>>;
 
 /// Returns for each batch the proof that its transaction may write to the partition, or an error.
-pub async fn enlist(cx: &Context, image: &Image, writer: &Writer<'_>, written: &[Written]) -> Proven {
-    let config = cx.handles.config();
+pub async fn enlist(coordinators: &Coordination, image: &Image, writer: &Writer<'_>, written: &[Written]) -> Proven {
+    let config = coordinators.config();
     let adds = writer.ability == Ability::Add;
     if !adds && !config.values().boolean("transaction.partition.verification.enable") {
         return written.iter().map(|_| Ok(Proof::Waived)).collect();
@@ -55,7 +55,7 @@ pub async fn enlist(cx: &Context, image: &Image, writer: &Writer<'_>, written: &
     let patience = milliseconds(patience.min(config.request_timeout_ms()));
     let began = Instant::now();
     loop {
-        let proven = ask(cx, image, writer, written).await;
+        let proven = ask(coordinators, image, writer, written).await;
         // The previous transaction of this producer is still being completed. Waiting for that here is cheaper than letting the producer send its
         // records again.
         let is_early = proven.contains(&Err(ErrorCode::ConcurrentTransactions));
@@ -66,8 +66,8 @@ pub async fn enlist(cx: &Context, image: &Image, writer: &Writer<'_>, written: &
     }
 }
 
-async fn ask(cx: &Context, image: &Image, writer: &Writer<'_>, written: &[Written]) -> Proven {
-    let now = cx.handles.clock.now();
+async fn ask(coordinators: &Coordination, image: &Image, writer: &Writer<'_>, written: &[Written]) -> Proven {
+    let now = coordinators.clock.now();
     let begin = |written: &Written| {
         let beginner = Beginner {
             id: writer.producer_id,
@@ -88,7 +88,7 @@ async fn ask(cx: &Context, image: &Image, writer: &Writer<'_>, written: &[Writte
     let refused = if topics.is_empty() {
         Ok(HashMap::new())
     } else {
-        refused(cx, image, writer, topics).await
+        refused(coordinators, image, writer, topics).await
     };
     let proven = written.iter().zip(begun).map(|(written, begun)| {
         let Some(proof) = begun? else {
@@ -105,7 +105,7 @@ async fn ask(cx: &Context, image: &Image, writer: &Writer<'_>, written: &[Writte
 
 /// Returns the partitions that do not belong to the transaction, with the error for each.
 async fn refused(
-    cx: &Context,
+    coordinators: &Coordination,
     image: &Image,
     writer: &Writer<'_>,
     topics: HashMap<&CompactString, Vec<PartitionId>>,
@@ -121,7 +121,7 @@ async fn refused(
         verify_only: writer.ability != Ability::Add,
         topics: topics.collect(),
     };
-    let answer = cx.handles.enlisting.ask(image, transaction).await?;
+    let answer = coordinators.enlisting.ask(image, transaction).await?;
     let mut refused = HashMap::new();
     for topic in answer.topic_results {
         for partition in topic.results_by_partition {

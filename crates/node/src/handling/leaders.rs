@@ -1,26 +1,33 @@
 //! Adds the current leader and its address to errors of a broker that does not lead a partition (KIP-951).
 
-use crate::session::context::Context;
+use crate::services::Metadata;
+use crate::session::peer::Peer;
 use ottla_base::types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata::{Broker, Endpoint, Image};
 
 /// The current leaders that one response names.
 pub struct Leaders<'a> {
-    cx: &'a Context,
+    metadata: &'a Metadata,
+    peer: &'a Peer,
     image: &'a Image,
     named: Vec<(&'a Broker, &'a Endpoint)>,
 }
 
 impl<'a> Leaders<'a> {
-    pub fn new(cx: &'a Context, image: &'a Image) -> Leaders<'a> {
+    pub fn new(metadata: &'a Metadata, peer: &'a Peer, image: &'a Image) -> Leaders<'a> {
         let named = Vec::new();
-        Leaders { cx, image, named }
+        Leaders {
+            metadata,
+            peer,
+            image,
+            named,
+        }
     }
 
     /// Returns the current leader of a partition and its epoch, and remembers its address for `endpoints`.
     pub fn name(&mut self, topic: Uuid, partition: PartitionId) -> Option<(NodeId, LeaderEpoch)> {
         let known = self.image.partition(topic, partition)?;
-        let reachable = self.cx.endpoint_of(self.image, known.leader);
+        let reachable = self.metadata.endpoint_of(self.peer, self.image, known.leader);
         if let Some((broker, endpoint)) = reachable
             && self.named.iter().all(|(named, _)| named.id != broker.id)
         {

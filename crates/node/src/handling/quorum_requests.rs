@@ -1,7 +1,8 @@
 //! Shared by the handlers for the metadata quorum: checks of the cluster id, the sender and the epoch.
 
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
-use crate::session::context::{Context, ControllerAt};
+use crate::services::{ControllerAccess, ControllerAt, pass_on};
+use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
@@ -14,8 +15,8 @@ use std::fmt;
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The metadata quorum, if this node is its leader.
-pub fn led(cx: &Context) -> Result<&QuorumHandle, Stopped> {
-    match &cx.handles.controller {
+pub fn led(controller: &ControllerAccess) -> Result<&QuorumHandle, Stopped> {
+    match &controller.at {
         ControllerAt::Here(quorum) => Ok(quorum),
         ControllerAt::Elsewhere(_) => Err(Stopped),
     }
@@ -83,18 +84,19 @@ pub fn has_default_listener<'n>(quorum: &QuorumHandle, mut named: impl Iterator<
 /// Handles the request if this node is the controller and the client is authorized for `needs`. Otherwise the request is forwarded to the controller.
 pub async fn ask<A: Message>(
     cx: &Context,
+    controller: &ControllerAccess,
     request: &dyn AnyRequest,
     needs: Operation,
     refuse: impl Fn(ErrorCode) -> A,
     answer: impl FnOnce(&QuorumHandle) -> A,
 ) -> Result<A, Stopped> {
-    match &cx.handles.controller {
+    match &controller.at {
         ControllerAt::Here(quorum) => Ok(if cx.allows(needs, Resource::Cluster) {
             answer(quorum)
         } else {
             refuse(ErrorCode::ClusterAuthorizationFailed)
         }),
-        ControllerAt::Elsewhere(remote) => cx.pass_on(remote, cx.prefix.version, request, refuse).await,
+        ControllerAt::Elsewhere(remote) => pass_on(cx, remote, cx.prefix.version, request, refuse).await,
     }
 }
 

@@ -1,23 +1,24 @@
 //! Shared by the handlers for transactional producers.
 
-use crate::session::context::Context;
+use crate::services::{Coordination, Metadata};
 use ottla_base::types::{ErrorCode, ProducerId};
 use ottla_decisions::transaction::{Command, Producer, Reply};
 
 /// Runs a command and returns the producer's id and epoch after it. If the coordinator needs an unused producer id for that, runs the command again
 /// with one.
 pub async fn producer_after(
-    cx: &Context,
+    metadata: &Metadata,
+    coordinators: &Coordination,
     transactional_id: &str,
     command: impl Fn(Option<ProducerId>) -> Command,
 ) -> Result<Producer, ErrorCode> {
-    let (image, coordinators) = (cx.handles.image(), &cx.handles.transactions);
+    let (image, transactions) = (metadata.image(), &coordinators.transactions);
     let mut fresh = None;
     loop {
-        match coordinators.run(&image, transactional_id, command(fresh)).await? {
+        match transactions.run(&image, transactional_id, command(fresh)).await? {
             Reply::Producer(producer) => return Ok(producer),
             Reply::Refused(error) => return Err(error),
-            Reply::NeedsProducerId if fresh.is_none() => fresh = Some(cx.handles.next_producer_id().await?),
+            Reply::NeedsProducerId if fresh.is_none() => fresh = Some(coordinators.next_producer_id().await?),
             _ => return Err(ErrorCode::UnknownServerError),
         }
     }

@@ -39,9 +39,9 @@ impl Hosted {
 }
 
 pub fn write(watched: &Watched, exposition: &mut Exposition) {
-    let handles = &watched.handles;
-    let image = handles.image();
-    let hosted = handles.replicas.all().into_iter().filter_map(|partition| {
+    let services = &watched.services;
+    let image = services.metadata.image();
+    let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
         let known = image.partition(partition.topic_id, partition.index)?.clone();
         let least_in_sync = partition.log().settings().min_insync_replicas;
         Some(Hosted {
@@ -55,7 +55,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     hosted.sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
     write_totals(&hosted, exposition);
     write_partitions(&hosted, exposition);
-    write_traffic(&handles.hosting.brokers.topics.all(), exposition);
+    write_traffic(&services.partitions.hosting.brokers.topics.all(), exposition);
     let mut connections = exposition.family(
         "kafka_server_socket_server_metrics_connection_count",
         Gauge,
@@ -64,7 +64,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     for (listener, count) in (watched.connections)() {
         connections.is(&[("listener", &listener), ("networkProcessor", &0)], count);
     }
-    write_logins(&handles.logins.by_listener(), exposition);
+    write_logins(&services.security.logins.by_listener(), exposition);
     let running = 3;
     exposition.single(
         "kafka_server_kafkaserver_brokerstate",

@@ -3,13 +3,13 @@
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
-use crate::session::context::ControllerAt;
+use crate::services::ControllerAt;
 use ottla_decisions::metadata::Image;
 use std::sync::atomic::Ordering;
 
 pub fn write(watched: &Watched, exposition: &mut Exposition) {
-    let image = watched.handles.image();
-    let active = matches!(watched.handles.controller, ControllerAt::Here(_));
+    let image = watched.services.metadata.image();
+    let active = matches!(watched.services.controller.at, ControllerAt::Here(_));
     exposition.single(
         "kafka_controller_kafkacontroller_activecontrollercount",
         Gauge,
@@ -23,7 +23,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
             "kafka_controller_controllerstats_uncleanleaderelections_total",
             Counter,
             "Leaders that had not been in sync.",
-            watched.handles.unclean_elections.load(Ordering::Relaxed),
+            watched.services.metadata.unclean_elections.load(Ordering::Relaxed),
         );
     }
     write_quorum(watched, &image, exposition);
@@ -69,7 +69,7 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
 }
 
 fn write_quorum(watched: &Watched, image: &Image, exposition: &mut Exposition) {
-    let (state, leader, epoch, log_end, commit_ms) = match &watched.handles.controller {
+    let (state, leader, epoch, log_end, commit_ms) = match &watched.services.controller.at {
         ControllerAt::Here(quorum) => {
             let status = quorum.status();
             let commit_ms = Some(status.commit_ms);

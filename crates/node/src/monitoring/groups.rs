@@ -1,22 +1,14 @@
 //! Metrics of the groups that this broker coordinates, with the names that Strimzi's Kafka Exporter uses.
 
-use crate::api::{list_groups, offset_fetch};
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
-use crate::session::context::Context;
-use crate::session::peer::Peer;
+use crate::services::only;
 use compact_str::CompactString;
-use ottla_base::protocol::header::Prefix;
 use ottla_base::types::{Offset, PartitionId};
-use ottla_schema::Message;
-use ottla_schema::list_groups_request::ListGroupsRequest;
-use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use std::net::Ipv4Addr;
-use std::sync::Arc;
-
-/// Last version of OffsetFetch that uses topic names instead of ids.
-const WITH_NAMES: i16 = 9;
+use ottla_decisions::group::{Command, Filter, Stability};
+use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
+use std::collections::HashSet;
 
 /// The committed offset of a group in a partition.
 pub struct Progress {
@@ -28,37 +20,27 @@ pub struct Progress {
     lag: Option<Offset>,
 }
 
-/// Collects the committed offsets of all groups on this broker, through the handlers of ListGroups and OffsetFetch.
+/// Collects the committed offsets of all groups on this broker.
 pub async fn collect(watched: &Watched) -> Vec<Progress> {
-    if !watched.handles.config().roles.broker {
+    if !watched.services.metadata.config().roles.broker {
         return Vec::new();
     }
-    let context = |key, version| Context {
-        access: None,
-        size: 0,
-        handles: watched.handles.clone(),
-        peer: Arc::new(Peer::new((Ipv4Addr::LOCALHOST, 0).into(), "".into(), false)),
-        prefix: Prefix {
-            key,
-            version,
-            correlation_id: 0,
-        },
-        client_id: None,
-    };
-    let listing = context(ListGroupsRequest::KEY, ListGroupsRequest::LAST_VERSION);
-    let groups = list_groups::handle(&listing, ListGroupsRequest::default()).await.groups;
-    let asked = groups.into_iter().map(|group| OffsetFetchRequestGroup {
-        group_id: group.group_id,
-        topics: None,
-        ..OffsetFetchRequestGroup::default()
-    });
-    let request = OffsetFetchRequest {
-        groups: asked.collect(),
-        ..OffsetFetchRequest::default()
-    };
-    let offsets = offset_fetch::handle(&context(OffsetFetchRequest::KEY, WITH_NAMES), request).await;
-    let mut progress = Vec::new();
-    for group in offsets.groups {
+    let coordinators = &watched.services.coordinators;
+    let listed = coordinators.list_groups(Filter::default(), Filter::default()).await;
+    let (mut progress, mut seen) = (Vec::new(), HashSet::new());
+    for group_id in listed.into_iter().flatten().map(|group| group.group_id) {
+        if !seen.insert(group_id.clone()) {
+            continue;
+        }
+        let all = OffsetFetchRequestGroup {
+            group_id: group_id.clone(),
+            topics: None,
+            ..OffsetFetchRequestGroup::default()
+        };
+        let command = Command::FetchOffsets(all, Stability::Any);
+        let Ok(group) = coordinators.of_group(&group_id, command, only!(FetchOffsets)).await else {
+            continue;
+        };
         for topic in group.topics {
             for partition in topic.partitions {
                 progress.push(Progress {
@@ -80,8 +62,14 @@ pub async fn collect(watched: &Watched) -> Vec<Progress> {
 }
 
 fn lag(watched: &Watched, topic: &str, partition: PartitionId, offset: Offset) -> Option<Offset> {
-    let id = watched.handles.image().topic_id(topic)?;
-    let end = watched.handles.replicas.get(id, partition)?.log().high_watermark();
+    let id = watched.services.metadata.image().topic_id(topic)?;
+    let end = watched
+        .services
+        .partitions
+        .replicas
+        .get(id, partition)?
+        .log()
+        .high_watermark();
     Some((end - offset).max(0))
 }
 

@@ -14,7 +14,7 @@ mod quotas;
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
-use crate::session::context::Handles;
+use crate::services::Services;
 use ottla_base::config::voters::Address;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -31,7 +31,7 @@ pub type Connections = Box<dyn Fn() -> Vec<(Arc<str>, usize)> + Send + Sync>;
 
 /// What monitoring needs to know about this node.
 pub struct Watched {
-    handles: Arc<Handles>,
+    services: Arc<Services>,
     connections: Connections,
     /// The address at which this machine can reach this node. The advertised address may work only from outside.
     own: Address,
@@ -42,9 +42,9 @@ pub struct Watched {
 }
 
 impl Watched {
-    pub fn new(handles: Arc<Handles>, connections: Connections, own: Address) -> Watched {
+    pub fn new(services: Arc<Services>, connections: Connections, own: Address) -> Watched {
         Watched {
-            handles,
+            services,
             connections,
             own,
             is_open: AtomicBool::new(false),
@@ -54,7 +54,7 @@ impl Watched {
 
     /// Creates a client for the cluster of this node.
     fn client(&self, patience: Duration) -> Client {
-        let config = self.handles.config();
+        let config = self.services.metadata.config();
         let settings = Settings {
             bootstrap: vec![self.own.clone()],
             controllers: false,
@@ -68,7 +68,7 @@ impl Watched {
             connect_patience: patience,
         };
         let mut client = Client::new(settings);
-        client.know(self.handles.node_id, self.own.clone());
+        client.know(self.services.metadata.node_id, self.own.clone());
         client
     }
 
@@ -91,8 +91,8 @@ pub async fn serve(socket: TcpListener, watched: Arc<Watched>, stop: watch::Rece
 impl Site for Arc<Watched> {
     /// Accepts the advertised names of this node, and all names without a dot, because only the local network can define those.
     fn is_called(&self, name: &str) -> bool {
-        let image = self.handles.image();
-        let own = image.broker(self.handles.node_id);
+        let image = self.services.metadata.image();
+        let own = image.broker(self.services.metadata.node_id);
         let mut endpoints = own.iter().flat_map(|broker| &broker.endpoints);
         !name.contains('.') || endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(name))
     }
@@ -118,11 +118,11 @@ async fn answer(watched: Arc<Watched>, request: Request) -> Response {
 
 /// A broker is healthy while it serves clients and is not fenced.
 fn health(watched: &Watched) -> Response {
-    let (image, own) = (watched.handles.image(), watched.handles.node_id);
+    let (image, own) = (watched.services.metadata.image(), watched.services.metadata.node_id);
     let is_fenced = || image.broker(own).is_none_or(|broker| broker.fenced);
     if !watched.is_open.load(Ordering::Relaxed) {
         Response::text(503, "this node is starting or stopping\n")
-    } else if watched.handles.config().roles.broker && is_fenced() {
+    } else if watched.services.metadata.config().roles.broker && is_fenced() {
         Response::text(503, "this broker is fenced\n")
     } else {
         Response::text(200, "ok\n")
@@ -134,9 +134,13 @@ async fn metrics(watched: Arc<Watched>) -> Response {
     // This takes long with thousands of partitions, so it runs on a blocking thread.
     let written = system::spawn_blocking(move || {
         let mut exposition = Exposition::default();
-        if watched.handles.config().roles.broker {
+        if watched.services.metadata.config().roles.broker {
             broker::write(&watched, &mut exposition);
-            quotas::write(&watched.handles.usage, watched.handles.clock.uptime(), &mut exposition);
+            quotas::write(
+                &watched.services.security.usage,
+                watched.services.process.clock.uptime(),
+                &mut exposition,
+            );
             groups::write(&groups, &mut exposition);
         }
         controller::write(&watched, &mut exposition);

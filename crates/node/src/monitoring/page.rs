@@ -25,7 +25,7 @@ pub fn page() -> Response {
 pub async fn data(watched: &Watched, request: &Request) -> Option<Response> {
     let what = request.path.strip_prefix("/api/")?;
     // If anonymous users are super users, the page would show everything to everyone, so it shows nothing.
-    let authorizer = watched.handles.authorizer.as_ref();
+    let authorizer = watched.services.security.authorizer.as_ref();
     if authorizer.is_some_and(|authorizer| authorizer.super_users.contains(&Principal::anonymous().to_string())) {
         let reason = "anonymous users are super users of this cluster, so this page would show everything to everyone and is disabled\n";
         return Some(Response::text(403, reason));
@@ -66,7 +66,7 @@ async fn read_messages(client: &mut Client, topic: &str, request: &Request) -> R
 async fn traffic(watched: &Watched, client: &mut Client) -> Result<Json, Failure> {
     let known = client.topics("metadata", None).await?;
     let visible: HashSet<&str> = known.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
-    let topics = watched.handles.hosting.brokers.topics.all().into_iter();
+    let topics = watched.services.partitions.hosting.brokers.topics.all().into_iter();
     let topics = topics.filter(|(topic, _)| visible.contains(&**topic));
     let topics = topics.map(|(topic, traffic)| {
         let counts = [&traffic.bytes_in, &traffic.bytes_out, &traffic.messages_in];
@@ -74,7 +74,7 @@ async fn traffic(watched: &Watched, client: &mut Client) -> Result<Json, Failure
         (topic.to_string(), Json::List(counts.collect()))
     });
     Ok(Json::of([
-        ("time", Json::number(watched.handles.clock.uptime().0)),
+        ("time", Json::number(watched.services.process.clock.uptime().0)),
         ("topics", Json::Object(topics.collect())),
     ]))
 }

@@ -5,15 +5,15 @@
 //! responses to requests that arrived together are sent together, unless one of them has to wait for something.
 
 use crate::api;
-use crate::api::Outcome;
 use crate::net::budget::Budget;
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::ConnectionSlot;
 use crate::net::later::Later;
 use crate::net::listener::Refused;
 use crate::net::{send, unread};
+use crate::services::Services;
 use crate::session::authentication::{Authentication, Heard, Session};
-use crate::session::context::Handles;
+use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
 use crate::session::{authentication, logins};
 use bytes::{Bytes, BytesMut};
@@ -48,7 +48,7 @@ pub struct Limits {
 pub struct Connection {
     pub stream: Stream,
     pub peer: Arc<Peer>,
-    pub handles: Arc<Handles>,
+    pub services: Arc<Services>,
     pub buffers: Arc<Buffers>,
     pub budget: Option<Budget>,
     pub limits: Limits,
@@ -167,7 +167,8 @@ impl Connection {
             None => self.place.patience(LOGIN),
         };
         let deadline = Instant::now() + patience;
-        let mut authentication = Authentication::new(&self.handles, &self.peer, before);
+        let (users, fresh_id) = (&self.services.security.users, self.services.process.fresh_id);
+        let mut authentication = Authentication::new(users, fresh_id, &self.peer, before);
         loop {
             let next = async {
                 match first.take() {
@@ -183,12 +184,13 @@ impl Connection {
             let Some(frame) = next.map_err(|_| Failure::Idle)?? else {
                 return Ok(None);
             };
-            match authentication.hear(frame).await {
+            let dispatch = |frame| api::answer(&self.services, &self.peer, frame);
+            match authentication.hear(frame, dispatch).await {
                 Heard::Answer(parts) => self.send_until(deadline, parts).await?,
                 Heard::Enters(parts, session) => {
-                    let (address, now) = (self.peer.address.ip(), self.handles.clock.uptime());
+                    let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
                     let user = session.peer.principal.to_string();
-                    let delay = self.handles.logins.correct(address, &user, now);
+                    let delay = self.services.security.logins.correct(address, &user, now);
                     if !delay.is_zero() {
                         sleep(delay).await;
                     }
@@ -208,9 +210,9 @@ impl Connection {
                         info!(%peer, %listener, "Failed authentication ({reason})")
                     }
                     self.count(failure);
-                    let (address, now) = (self.peer.address.ip(), self.handles.clock.uptime());
+                    let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
                     let penalty_ms = self.limits.penalty.as_millis() as i64;
-                    sleep(self.handles.logins.wrong(address, penalty_ms, now)).await;
+                    sleep(self.services.security.logins.wrong(address, penalty_ms, now)).await;
                     self.send_until(deadline, parts).await?;
                     return Ok(None);
                 }
@@ -219,7 +221,7 @@ impl Connection {
     }
 
     fn count(&self, outcome: logins::Outcome) {
-        self.handles.logins.count(&self.peer.listener, outcome);
+        self.services.security.logins.count(&self.peer.listener, outcome);
     }
 
     async fn serve_frames(&self, mut incoming: Incoming, mut session: Option<Session>) -> Result<(), Failure> {
@@ -362,7 +364,7 @@ impl Connection {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
-        let mut answering = pin!(self.patiently(api::answer(&self.handles, peer, frame)));
+        let mut answering = pin!(self.patiently(api::answer(&self.services, peer, frame)));
         if !unsent.is_empty() {
             tokio::select! {
                 biased;

@@ -1,7 +1,7 @@
 //! Pending responses of a connection: those to Produce requests that wait for followers, and those that are ready but have to follow them.
 
-use crate::api::Rest;
 use crate::net::send;
+use crate::session::outcome::Rest;
 use ottla_schema::writer::Part;
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -4,7 +4,7 @@ use crate::net::budget::Budget;
 use crate::net::buffers::Buffers;
 use crate::net::connection::{Connection, Limits};
 use crate::net::connection_limits::{ConnectionSlot, Quotas};
-use crate::session::context::Handles;
+use crate::services::Services;
 use crate::session::logins::Outcome;
 use crate::session::peer::Peer;
 use ottla_base::locks::Mutex;
@@ -60,22 +60,22 @@ async fn serve_connection(
     stream: TcpStream,
     (mut peer, place): (Peer, ConnectionSlot),
     listener: Arc<Listener>,
-    handles: Arc<Handles>,
+    services: Arc<Services>,
     buffers: Arc<Buffers>,
 ) {
     let entered = tokio::select! {
         biased;
-        entered = enter(stream, &mut peer, &listener, &handles, place.patience(HANDSHAKE)) => entered,
+        entered = enter(stream, &mut peer, &listener, &services, place.patience(HANDSHAKE)) => entered,
         () = place.taken_back() => None,
     };
     let Some(stream) = entered else { return };
     if !listener.authenticates {
-        handles.logins.count(&listener.name, Outcome::Successful);
+        services.security.logins.count(&listener.name, Outcome::Successful);
     }
     let connection = Connection {
         stream,
         peer: Arc::new(peer),
-        handles,
+        services,
         buffers,
         budget: listener.budget.clone(),
         limits: listener.limits,
@@ -90,7 +90,7 @@ async fn serve_connection(
 pub async fn serve(
     socket: TcpListener,
     listener: Arc<Listener>,
-    handles: Arc<Handles>,
+    services: Arc<Services>,
     buffers: Arc<Buffers>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -116,7 +116,7 @@ pub async fn serve(
             }
         };
         let mut peer = Peer::new(address, listener.name.clone(), listener.controller);
-        if let Some(pause) = handles.too_often(peer.address.ip()) {
+        if let Some(pause) = services.security.usage.too_often(peer.address.ip()) {
             // Hold the connection for a while before it is closed: a client that is refused at once reconnects at once.
             if connections.len() < MOST_HELD.min(listener.quotas.beside()) {
                 connections.spawn(async move {
@@ -136,11 +136,11 @@ pub async fn serve(
         if let Some(came_to) = stream.local_addr().ok().filter(|_| listener.anywhere) {
             peer.came_to(came_to, listener.container.as_ref());
         }
-        if let Some((host, port)) = handles.config().told_anew(&listener.name) {
+        if let Some((host, port)) = services.metadata.config().told_anew(&listener.name) {
             peer.tell(host, port);
         }
-        let (listener, handles, buffers) = (listener.clone(), handles.clone(), buffers.clone());
-        connections.spawn(serve_connection(stream, (peer, place), listener, handles, buffers));
+        let (listener, services, buffers) = (listener.clone(), services.clone(), buffers.clone());
+        connections.spawn(serve_connection(stream, (peer, place), listener, services, buffers));
         // The connection starts on this thread. If many clients connect at once, waking another thread for each costs more than serving them.
         if at_once > 0 {
             at_once -= 1;
@@ -161,14 +161,14 @@ async fn enter(
     socket: TcpStream,
     peer: &mut Peer,
     listener: &Listener,
-    handles: &Handles,
+    services: &Services,
     patience: Duration,
 ) -> Option<Stream> {
     if !listener.secure {
         return Some(Stream::Plain(socket));
     }
     let entering = async {
-        let config = handles.config();
+        let config = services.metadata.config();
         let secured = config.secured(&listener.name);
         let secured = secured.ok_or_else(|| io::Error::other("its keys have not been read"))?;
         let (stream, shown) = secured.accept(socket).await?;
@@ -192,7 +192,7 @@ async fn enter(
         ];
         let gone = gone.contains(&error.kind());
         if !gone {
-            handles.logins.count(&listener.name, Outcome::Failed);
+            services.security.logins.count(&listener.name, Outcome::Failed);
         }
         if !gone && listener.refused.is_news(peer.address.ip(), error.to_string()) {
             warn!(peer = %peer.address, listener = %peer.listener, "closing: no session of TLS: {error}")

@@ -2,6 +2,7 @@
 //!
 //! Without `authorizer.class.name` every client may do everything. Refusals are logged, as Kafka's `kafka.authorizer.logger` does.
 
+use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::peer::Peer;
 use ottla_base::system::standard_error::caused_by;
@@ -102,8 +103,8 @@ impl Drop for Access {
 
 impl Context {
     /// The same request with the current ACLs, or `None` if they have not changed since it was authorized.
-    pub fn by_new_lists(&self) -> Option<Context> {
-        let (access, image) = (self.access.as_ref()?, self.handles.image());
+    pub fn by_new_lists(&self, published: &Published) -> Option<Context> {
+        let (access, image) = (self.access.as_ref()?, published.image());
         if image.acls().is_same(access.image.acls()) {
             return None;
         }

@@ -2,19 +2,16 @@
 //!
 //! The client may ask for the API versions first. Then it names a SASL mechanism and exchanges tokens.
 
-use crate::api;
-use crate::api::{Outcome, encoded};
-use crate::session::context::Handles;
+use crate::session::outcome::{Outcome, encoded};
 use crate::session::peer::Peer;
-use crate::session::users::UserDirectory;
+use crate::session::users::{UserDirectory, UserSources, mechanisms};
 use bytes::{Bytes, BytesMut};
-use ottla_base::config::BrokerConfig;
 use ottla_base::config::value::Value;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::system::Instant;
-use ottla_base::types::ErrorCode;
+use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::sasl::{Denied, Mechanism, Proven, Server, Step};
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::api_versions_response::ApiVersionsResponse;
@@ -31,13 +28,6 @@ use std::time::Duration;
 /// Whether a request is a SaslHandshake, which begins a login.
 pub fn is_handshake(frame: &[u8]) -> bool {
     frame.starts_with(&SaslHandshakeRequest::KEY.to_be_bytes())
-}
-
-/// The SASL mechanisms that a listener offers, without those that are not supported here.
-pub fn mechanisms(config: &BrokerConfig, listener: &str) -> Vec<Mechanism> {
-    let enabled = config.listener_value(listener, "sasl.enabled.mechanisms");
-    let enabled = enabled.as_ref().map_or(&[][..], |enabled| enabled.as_list());
-    enabled.iter().filter_map(|name| Mechanism::from_name(name)).collect()
 }
 
 /// A client that has authenticated, and how long that is valid.
@@ -90,26 +80,33 @@ enum Expected {
 }
 
 /// A login in progress.
-pub struct Authentication {
-    handles: Arc<Handles>,
+pub struct Authentication<'a> {
+    users: &'a UserSources,
+    /// Returns a new random id, for nonces.
+    fresh_id: fn() -> Uuid,
     peer: Arc<Peer>,
     expected: Expected,
     /// The earlier session, if the client authenticates again.
     before: Option<Session>,
 }
 
-impl Authentication {
-    pub fn new(handles: &Arc<Handles>, peer: &Arc<Peer>, before: Option<Session>) -> Authentication {
+impl<'a> Authentication<'a> {
+    pub fn new(users: &'a UserSources, fresh_id: fn() -> Uuid, peer: &Arc<Peer>, before: Option<Session>) -> Self {
         Authentication {
-            handles: handles.clone(),
+            users,
+            fresh_id,
             peer: peer.clone(),
             expected: Expected::VersionsOrMechanism,
             before,
         }
     }
 
-    /// Handles the next frame of the client.
-    pub async fn hear(&mut self, frame: Bytes) -> Heard {
+    /// Handles the next frame of the client. `dispatch` handles it if it is an ApiVersions request.
+    pub async fn hear<F: Future<Output = Outcome>>(
+        &mut self,
+        frame: Bytes,
+        dispatch: impl FnOnce(Bytes) -> F,
+    ) -> Heard {
         let refuse = |reason: &str| Heard::Refused(Vec::new(), reason.to_owned());
         if let Expected::Tokens { wrapped: false, .. } = self.expected {
             return self.bare_token(&frame);
@@ -118,7 +115,7 @@ impl Authentication {
             return refuse("a request without a whole header");
         };
         match (&self.expected, prefix.key) {
-            (Expected::VersionsOrMechanism, ApiVersionsRequest::KEY) => self.versions(frame).await,
+            (Expected::VersionsOrMechanism, ApiVersionsRequest::KEY) => self.versions(dispatch(frame).await),
             (Expected::VersionsOrMechanism | Expected::Mechanism, SaslHandshakeRequest::KEY) => {
                 self.handshake(prefix, frame)
             }
@@ -132,8 +129,8 @@ impl Authentication {
         }
     }
 
-    async fn versions(&mut self, frame: Bytes) -> Heard {
-        match api::answer(&self.handles, &self.peer, frame).await {
+    fn versions(&mut self, outcome: Outcome) -> Heard {
+        match outcome {
             Outcome::Answer(parts) => {
                 // After an error the client may request the versions again. The error code follows the frame's size and the correlation id.
                 if matches!(parts.first(), Some(Part::Own(answer)) if answer.get(8..10) == Some(&[0, 0])) {
@@ -151,7 +148,7 @@ impl Authentication {
             Ok(request) => request,
             Err(reason) => return Heard::Refused(Vec::new(), reason),
         };
-        let offered = mechanisms(&self.handles.config(), &self.peer.listener);
+        let offered = mechanisms(&self.users.config(), &self.peer.listener);
         let named = offered
             .iter()
             .copied()
@@ -175,7 +172,7 @@ impl Authentication {
             );
             return Heard::Refused(answer(ErrorCode::None), reason);
         }
-        let nonce = (self.handles.fresh_id)().to_string() + &(self.handles.fresh_id)().to_string();
+        let nonce = (self.fresh_id)().to_string() + &(self.fresh_id)().to_string();
         self.expected = Expected::Tokens {
             mechanism,
             server: Server::new(mechanism, nonce),
@@ -232,7 +229,7 @@ impl Authentication {
             return Err(Failure::told("no mechanism was named".to_owned()));
         };
         let mechanism = *mechanism;
-        let users = UserDirectory::of(&self.handles, &self.peer.listener, mechanism);
+        let users = UserDirectory::of(self.users, &self.peer.listener, mechanism);
         match server.step(&users, token) {
             Ok(Step::Ask(token)) => Ok(Judged::Ask(token)),
             Ok(Step::Done(token, proven)) => {
@@ -271,14 +268,14 @@ impl Authentication {
 
     /// How long the session is valid: limited by the credentials and by `connections.max.reauth.ms`.
     fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> Option<Duration> {
-        let config = self.handles.config();
+        let config = self.users.config();
         let (listener, key) = (&self.peer.listener, "connections.max.reauth.ms");
         let most = config.mechanism_value(listener, mechanism.name(), key);
         let most = match most.or_else(|_| config.listener_value(listener, key)) {
             Ok(Value::Long(most)) => most,
             _ => 0,
         };
-        let of_proof = proven.until.map(|until| until - self.handles.clock.now());
+        let of_proof = proven.until.map(|until| until - self.users.clock.now());
         let shorter = [Some(most).filter(|most| *most > 0), of_proof]
             .into_iter()
             .flatten()

@@ -1,7 +1,6 @@
 //! Limits the memory that large requests of all clients use together. A decoded request takes many times the size of its frame, and so may its
 //! response.
 
-use crate::api::LARGE_FRAME;
 use crate::session::peer::Peer;
 use ottla_base::protocol::header::Prefix;
 use ottla_schema::Message;
@@ -30,6 +29,9 @@ use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_schema::update_features_request::UpdateFeaturesRequest;
 use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// Largest frame that is handled on the shared threads. Larger ones take longer and would delay other clients.
+pub const LARGE_FRAME: usize = 64 << 10;
 
 /// Limit for all requests together, in KiB.
 const ALL: usize = 256 << 10;

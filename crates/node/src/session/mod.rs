@@ -5,6 +5,7 @@ pub mod authentication;
 pub mod context;
 pub mod logins;
 pub mod memory;
+pub mod outcome;
 pub mod peer;
 pub mod telemetry;
 pub mod throttle;

@@ -8,7 +8,7 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::alter::client_match;
 use ottla_base::locks::Mutex;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_decisions::metadata::ResourceKind;
+use ottla_decisions::metadata::{Image, ResourceKind};
 use ottla_schema::push_telemetry_request::PushTelemetryRequest;
 use regex::RegexBuilder;
 use std::collections::BTreeSet;
@@ -33,8 +33,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    pub fn of(cx: &Context, instance: Uuid) -> Subscription {
-        let image = cx.handles.image();
+    pub fn of(cx: &Context, image: &Image, instance: Uuid) -> Subscription {
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS);
         for (_, values) in image.configs().filter(|(of, _)| of.kind == ResourceKind::ClientMetrics) {
             let list = |name: &str| {

@@ -1,9 +1,10 @@
 //! Client quotas, as in Kafka (KIP-13, KIP-124, KIP-599). A client beyond its quota gets its response at once, with a throttle time. This broker does
 //! not read its connection for that time.
 
-use crate::session::context::{Context, Handles};
+use crate::quorum::observer::Published;
+use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::clock::{Uptime, milliseconds};
+use ottla_base::clock::{SharedClock, Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
 use ottla_base::system::Instant;
@@ -44,6 +45,9 @@ pub struct Usage {
     watched: Windows,
     /// Maximum delay for request time and for the rate of connections.
     longest_ms: i64,
+    /// The metadata, which contains the quotas.
+    published: Arc<Published>,
+    clock: SharedClock,
 }
 
 /// Usage that counts towards one quota, for metrics.
@@ -58,7 +62,7 @@ pub struct Seen {
 }
 
 impl Usage {
-    pub fn new(config: &BrokerConfig) -> Usage {
+    pub fn new(config: &BrokerConfig, published: Arc<Published>, clock: SharedClock) -> Usage {
         let windows = Windows::new(config.quota_window_num(), config.quota_window_size_seconds());
         let values = config.values();
         let of_controller = Windows::new(
@@ -77,6 +81,8 @@ impl Usage {
                 length_ms: values.long("metrics.sample.window.ms"),
             },
             longest_ms: windows.length_ms,
+            published,
+            clock,
         }
     }
 
@@ -104,19 +110,17 @@ impl Usage {
     pub fn exempt(&self, now: Uptime) -> f64 {
         self.exempt.lock().per_second(self.watched, now)
     }
-}
 
-impl Handles {
     /// Counts a new connection. If its address has exceeded its rate, returns how long to hold the connection before it is closed.
     pub fn too_often(&self, address: IpAddr) -> Option<Duration> {
-        let quota = of_address(&self.image(), address.to_canonical())?;
-        let (usage, now) = (&self.usage.connected, self.clock.uptime());
+        let quota = of_address(&self.published.image(), address.to_canonical())?;
+        let (usage, now) = (&self.connected, self.clock.uptime());
         let pause = usage.note(&quota, 1.0, now);
         if pause == 0 {
             return None;
         }
         usage.note(&quota, -1.0, now);
-        let steps = (pause.min(self.usage.longest_ms) + STEP_MS - 1) / STEP_MS;
+        let steps = (pause.min(self.longest_ms) + STEP_MS - 1) / STEP_MS;
         Some(milliseconds(steps * STEP_MS))
     }
 }
@@ -124,7 +128,12 @@ impl Handles {
 impl Context {
     fn quota(&self, what: Use) -> Option<Quota> {
         let client_id = self.client_id.as_deref().unwrap_or_default();
-        quota(&self.handles.image(), what, &self.peer.principal.name, client_id)
+        quota(
+            &self.usage.published.image(),
+            what,
+            &self.peer.principal.name,
+            client_id,
+        )
     }
 
     /// Mutes the connection after the current response, and returns the throttle time in milliseconds.
@@ -139,8 +148,8 @@ impl Context {
         let Some(quota) = self.quota(Use::Produce) else {
             return 0;
         };
-        let usage = &self.handles.usage.produced;
-        self.mute(usage.note(&quota, bytes as f64, self.handles.clock.uptime()))
+        let usage = &self.usage.produced;
+        self.mute(usage.note(&quota, bytes as f64, self.usage.clock.uptime()))
     }
 
     /// Fetch quota of this consumer.
@@ -151,7 +160,7 @@ impl Context {
     /// Counts bytes for a consumer, and returns its throttle time in milliseconds. `for_time_ms` is its throttle time for the request quota. If
     /// either is above zero, the consumer gets no records now, so the bytes are not counted.
     pub fn fetched(&self, quota: &Quota, bytes: usize, for_time_ms: i32) -> i32 {
-        let (usage, now) = (&self.handles.usage.fetched, self.handles.clock.uptime());
+        let (usage, now) = (&self.usage.fetched, self.usage.clock.uptime());
         let pause = usage.note(quota, bytes as f64, now);
         if pause > 0 || for_time_ms > 0 {
             usage.note(quota, -(bytes as f64), now);
@@ -173,7 +182,7 @@ impl Context {
 
     /// Maximum number of bytes for one response. More would exceed the quota each time and never be sent.
     pub fn most_fetched(&self, quota: &Quota) -> u32 {
-        self.handles.usage.fetched.most_at_once(quota) as u32
+        self.usage.fetched.most_at_once(quota) as u32
     }
 
     /// Handles a request, counts the time that it took, and returns the throttle time for it in milliseconds.
@@ -198,7 +207,7 @@ impl Context {
     /// Counts the time that a request took, and returns the throttle time for it in milliseconds.
     fn worked(&self, quota: &Quota, took: Duration) -> i32 {
         if self.peer.was_exempt() {
-            let (usage, now) = (&self.handles.usage, self.handles.clock.uptime());
+            let (usage, now) = (&self.usage, self.usage.clock.uptime());
             usage.exempt.lock().note(percent(took), usage.watched, now);
             return 0;
         }
@@ -206,14 +215,14 @@ impl Context {
     }
 
     fn note_time(&self, quota: &Quota, percent: f64) -> i32 {
-        let (usage, now) = (&self.handles.usage, self.handles.clock.uptime());
+        let (usage, now) = (&self.usage, self.usage.clock.uptime());
         usage.worked.note(quota, percent, now).min(usage.longest_ms) as i32
     }
 
     /// Adds the throttle time to the metrics. If two quotas are exceeded, only the one with the longer time is counted, as in Kafka.
     fn note_pause(&self, for_time_ms: i32) {
         let for_bytes_ms = self.peer.muted_ms();
-        let usage = &self.handles.usage;
+        let usage = &self.usage;
         let (what, meter) = match self.prefix.key {
             _ if for_bytes_ms.max(for_time_ms) == 0 => return,
             _ if for_time_ms >= for_bytes_ms => (Use::Request, &usage.worked),
@@ -223,7 +232,7 @@ impl Context {
         };
         if let Some(quota) = self.quota(what) {
             let pause_ms = for_bytes_ms.max(for_time_ms);
-            meter.note_pause(&quota, pause_ms, usage.watched, self.handles.clock.uptime());
+            meter.note_pause(&quota, pause_ms, usage.watched, self.usage.clock.uptime());
         }
     }
 
@@ -231,7 +240,7 @@ impl Context {
     /// refused. With older versions they are made, and the client is delayed afterwards.
     pub fn permits(&self, strict_since: i16) -> Spending {
         Spending {
-            handles: self.handles.clone(),
+            usage: self.usage.clone(),
             quota: self.quota(Use::Mutation),
             strict: self.prefix.version >= strict_since,
             pause_ms: AtomicI64::new(0),
@@ -264,7 +273,7 @@ async fn measured<T>(working: impl Future<Output = T>) -> (T, Duration) {
 
 /// The controller mutation quota for one request (KIP-599).
 pub struct Spending {
-    handles: Arc<Handles>,
+    usage: Arc<Usage>,
     quota: Option<Quota>,
     strict: bool,
     pause_ms: AtomicI64,
@@ -273,7 +282,7 @@ pub struct Spending {
 impl Permits for Spending {
     fn take(&self, partitions: usize) -> Result<(), Refusal> {
         let Some(quota) = &self.quota else { return Ok(()) };
-        let (usage, now) = (&self.handles.usage.changed, self.handles.clock.uptime());
+        let (usage, now) = (&self.usage.changed, self.usage.clock.uptime());
         let pause = usage.take(quota, partitions as f64, !self.strict, now);
         self.pause_ms.fetch_max(pause, Ordering::Relaxed);
         if self.strict && pause > 0 {

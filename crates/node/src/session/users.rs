@@ -1,10 +1,10 @@
 //! The users who can log in on a listener, from its configuration and from the cluster's metadata.
 
-use crate::session::authentication::mechanisms;
-use crate::session::context::Handles;
-use ottla_base::config::BrokerConfig;
+use crate::quorum::observer::Published;
+use ottla_base::clock::SharedClock;
 use ottla_base::config::bearer::Tokens;
 use ottla_base::config::listener::mechanism_key;
+use ottla_base::config::{BrokerConfig, LiveConfig};
 #[cfg(feature = "gssapi")]
 use ottla_base::kerberos::Credentials;
 #[cfg(feature = "gssapi")]
@@ -23,15 +23,49 @@ use ottla_decisions::auth::{jaas, scram};
 use ottla_decisions::metadata::{Image, ScramCredential};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use tokio::sync::watch;
 use tracing::info;
 use twox_hash::XxHash3_64;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
+/// Where a node finds its users: in its configuration and in the cluster's metadata.
+pub struct UserSources {
+    live: watch::Receiver<Arc<LiveConfig>>,
+    published: Arc<Published>,
+    /// Tells whether a token has expired.
+    pub(super) clock: SharedClock,
+    parsed: Read,
+}
+
+impl UserSources {
+    /// Follows the changes of the configuration (`live`) and of the metadata (`published`).
+    pub fn new(live: watch::Receiver<Arc<LiveConfig>>, published: Arc<Published>, clock: SharedClock) -> UserSources {
+        UserSources {
+            live,
+            published,
+            clock,
+            parsed: Read::default(),
+        }
+    }
+
+    /// The current configuration.
+    pub(super) fn config(&self) -> Arc<BrokerConfig> {
+        self.live.borrow().current().clone()
+    }
+}
+
+/// The SASL mechanisms that a listener offers, without those that are not supported here.
+pub fn mechanisms(config: &BrokerConfig, listener: &str) -> Vec<Mechanism> {
+    let enabled = config.listener_value(listener, "sasl.enabled.mechanisms");
+    let enabled = enabled.as_ref().map_or(&[][..], |enabled| enabled.as_list());
+    enabled.iter().filter_map(|name| Mechanism::from_name(name)).collect()
+}
+
 /// Parsed values of `sasl.jaas.config`, by configuration key, each with the text that it was parsed from. Every step of a login needs the value, even
 /// for clients that never authenticate, and it may contain ten thousand users.
 #[derive(Default)]
-pub struct Read(Mutex<HashMap<String, (String, Arc<Login>)>>);
+struct Read(Mutex<HashMap<String, (String, Arc<Login>)>>);
 
 impl Read {
     /// Returns the parsed value, or `None` if it is missing or invalid. Errors in it were reported when it was set.
@@ -59,18 +93,18 @@ pub struct UserDirectory {
 }
 
 impl UserDirectory {
-    pub fn of(handles: &Handles, listener: &str, mechanism: Mechanism) -> UserDirectory {
-        let config = handles.config();
-        let login = handles.read_logins.login(&config, listener, mechanism);
+    pub fn of(sources: &UserSources, listener: &str, mechanism: Mechanism) -> UserDirectory {
+        let config = sources.config();
+        let login = sources.parsed.login(&config, listener, mechanism);
         let tokens = (mechanism == Mechanism::Bearer).then(|| tokens(&config, listener, login.as_deref()).ok());
         UserDirectory {
-            image: handles.image(),
+            image: sources.published.image(),
             login,
             tokens: tokens.flatten(),
             config,
             #[cfg(feature = "gssapi")]
             listener: listener.to_owned(),
-            now: handles.clock.now(),
+            now: sources.clock.now(),
         }
     }
 }

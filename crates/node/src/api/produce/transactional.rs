@@ -3,6 +3,7 @@
 use crate::api::produce::{PositionInRequest, Refusal, is_kept_from, meant};
 use crate::handling::enlisting::{Ability, Writer, Written, enlist};
 use crate::replication::transactions::Proof;
+use crate::services::{Coordination, Partitions};
 use crate::session::context::Context;
 use compact_str::format_compact;
 use ottla_base::record::header::BatchHeader;
@@ -57,7 +58,13 @@ pub struct Proofs(Vec<(PositionInRequest, Result<Proof, ErrorCode>)>);
 
 impl Proofs {
     /// Asks the transaction's coordinator about each partition in which the transaction has not begun yet.
-    pub async fn collect(cx: &Context, image: &Image, request: &ProduceRequest) -> Proofs {
+    pub async fn collect(
+        cx: &Context,
+        partitions: &Partitions,
+        coordinators: &Coordination,
+        image: &Image,
+        request: &ProduceRequest,
+    ) -> Proofs {
         let Ok(Transactional::One(producer_id, producer_epoch)) = Transactional::of(request) else {
             return Proofs::default();
         };
@@ -81,13 +88,13 @@ impl Proofs {
                 continue;
             };
             for (index, data) in topic.partition_data.iter().enumerate() {
-                if let Some(batch) = written_by(cx, image, found.id, data) {
+                if let Some(batch) = written_by(partitions, image, found.id, data) {
                     places.push((at, index));
                     written.push(batch);
                 }
             }
         }
-        let proven = enlist(cx, image, &writer, &written).await;
+        let proven = enlist(coordinators, image, &writer, &written).await;
         Proofs(places.into_iter().zip(proven).collect())
     }
 
@@ -110,10 +117,10 @@ pub fn several() -> Refusal {
 }
 
 /// The partition and first sequence number of a transactional batch. Errors in other batches are reported when they are appended.
-fn written_by(cx: &Context, image: &Image, topic: Uuid, data: &PartitionProduceData) -> Option<Written> {
+fn written_by(partitions: &Partitions, image: &Image, topic: Uuid, data: &PartitionProduceData) -> Option<Written> {
     let header = transactional_header(data).filter(BatchHeader::has_producer_id)?;
     Some(Written {
-        partition: cx.handles.replicas.find(image, topic, data.index).ok()?,
+        partition: partitions.replicas.find(image, topic, data.index).ok()?,
         first_sequence: header.base_sequence,
     })
 }

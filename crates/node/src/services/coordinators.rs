@@ -1,0 +1,137 @@
+//! The group and transaction coordinators of this broker, as requests use them.
+
+use crate::coordinator::enlisting::Enlisting;
+use crate::coordinator::groups::GroupCoordinators;
+use crate::coordinator::marker_writer::MarkerWriter;
+use crate::coordinator::producer_ids::ProducerIds;
+use crate::coordinator::transactions::TransactionCoordinators;
+use crate::quorum::controller_channel::ControllerChannel;
+use crate::replication::replicas::Replicas;
+use crate::services::Metadata;
+use ottla_base::clock::SharedClock;
+use ottla_base::config::BrokerConfig;
+use ottla_base::types::{ErrorCode, ProducerId};
+use ottla_decisions::group::{Command, Filter, Reply};
+use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_schema::list_groups_response::ListedGroup;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The coordinators on this broker, and what transactions need besides them.
+pub struct Coordination {
+    pub groups: Arc<GroupCoordinators>,
+    pub transactions: Arc<TransactionCoordinators>,
+    /// Asks transaction coordinators, here or on other brokers, whether a partition belongs to a transaction (KIP-890).
+    pub enlisting: Enlisting,
+    pub markers: Arc<MarkerWriter>,
+    pub clock: SharedClock,
+    producer_ids: ProducerIds,
+    metadata: Arc<Metadata>,
+    channel: Arc<dyn ControllerChannel>,
+}
+
+impl Coordination {
+    /// Must be called within a tokio runtime. `channel` is used to ask the controller for producer ids.
+    pub fn new(
+        metadata: &Arc<Metadata>,
+        replicas: &Arc<Replicas>,
+        channel: Arc<dyn ControllerChannel>,
+        clock: &SharedClock,
+    ) -> Coordination {
+        let (node_id, published, config) = (metadata.node_id, &metadata.published, || metadata.config_source());
+        let groups = GroupCoordinators::new(node_id, replicas.clone(), published.clone(), config(), clock.clone());
+        let transactions =
+            TransactionCoordinators::new(node_id, replicas.clone(), published.clone(), config(), clock.clone());
+        let (groups, transactions) = (Arc::new(groups), Arc::new(transactions));
+        let markers = MarkerWriter {
+            replicas: replicas.clone(),
+            groups: groups.clone(),
+            published: published.clone(),
+            config: Box::new(config()),
+            clock: clock.clone(),
+        };
+        Coordination {
+            enlisting: Enlisting::new(node_id, published.clone(), config(), transactions.clone()),
+            groups,
+            transactions,
+            markers: Arc::new(markers),
+            clock: clock.clone(),
+            producer_ids: ProducerIds::default(),
+            metadata: metadata.clone(),
+            channel,
+        }
+    }
+
+    /// The current configuration.
+    pub fn config(&self) -> Arc<BrokerConfig> {
+        self.metadata.config()
+    }
+
+    /// Runs a command on the group's coordinator. `take` extracts the kind of reply that belongs to the command.
+    pub async fn of_group<R>(
+        &self,
+        group: &str,
+        command: Command,
+        take: impl FnOnce(Reply) -> Option<R>,
+    ) -> Result<R, ErrorCode> {
+        let image = self.metadata.image();
+        let reply = self.groups.run(&image, group, command).await?;
+        take(reply).ok_or(ErrorCode::UnknownServerError)
+    }
+
+    /// The groups that this broker coordinates and that pass both filters. An empty filter lets all groups pass.
+    pub async fn list_groups(&self, states: Filter, types: Filter) -> Result<Vec<ListedGroup>, ErrorCode> {
+        let replies = self
+            .groups
+            .run_all(|| Command::List(states.clone(), types.clone()))
+            .await;
+        let (mut listed, mut failure) = (Vec::new(), None);
+        for reply in replies {
+            match reply {
+                Ok(Reply::List(groups)) => listed.extend(groups),
+                // Another broker leads this partition by now.
+                Ok(_) | Err(ErrorCode::NotCoordinator) => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.map_or(Ok(listed), Err)
+    }
+
+    /// A new producer id from the block that the controller has assigned to this broker.
+    pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+        self.producer_ids.next(|| self.fetch_producer_ids()).await
+    }
+
+    async fn fetch_producer_ids(&self) -> Result<Range<ProducerId>, ErrorCode> {
+        let epoch = self
+            .metadata
+            .image()
+            .broker(self.metadata.node_id)
+            .map(|broker| broker.epoch);
+        let request = AllocateProducerIdsRequest {
+            broker_id: self.metadata.node_id,
+            broker_epoch: epoch.ok_or(ErrorCode::CoordinatorLoadInProgress)?,
+        };
+        let block = self.channel.allocate_producer_ids(request).await;
+        let block = block.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+        match ErrorCode::from_code(block.error_code) {
+            ErrorCode::None => {
+                let first = block.producer_id_start;
+                Ok(first..first.saturating_add(block.producer_id_len.into()))
+            }
+            _ => Err(ErrorCode::CoordinatorLoadInProgress),
+        }
+    }
+}
+
+/// Extracts one kind of reply, for `of_group`.
+macro_rules! only {
+    ($kind:ident) => {
+        |reply| match reply {
+            ottla_decisions::group::Reply::$kind(answer) => Some(answer),
+            _ => None,
+        }
+    };
+}
+
+pub(crate) use only;

@@ -1,0 +1,100 @@
+//! What this node knows about itself and its cluster: its ids, the metadata image and the configuration.
+
+use crate::quorum::metadata_log::MetadataLog;
+use crate::quorum::observer::Published;
+use crate::session::peer::Peer;
+use compact_str::CompactString;
+use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
+use ottla_base::protocol::features::Features;
+use ottla_base::types::NodeId;
+use ottla_decisions::metadata::feature;
+use ottla_decisions::metadata::{Broker, ConfigResource, Endpoint, Image, ResourceKind};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::sync::watch;
+
+/// This node's view of the cluster. Handlers only read it.
+pub struct Metadata {
+    pub node_id: NodeId,
+    pub cluster_id: CompactString,
+    pub features: Features,
+    /// The metadata log, from which this node learns the state of the cluster.
+    pub log: Arc<dyn MetadataLog>,
+    pub published: Arc<Published>,
+    /// The current configuration: dynamic configs from the metadata log on top of the configuration file.
+    pub live: watch::Sender<Arc<LiveConfig>>,
+    /// Number of unclean leader elections since this node started.
+    pub unclean_elections: AtomicU64,
+}
+
+impl Metadata {
+    /// The cluster as this broker knows it. A handler takes this once, so that its whole response describes the same state.
+    pub fn image(&self) -> Arc<Image> {
+        self.published.image()
+    }
+
+    /// The current configuration, with the dynamic configs that it was made from.
+    pub fn live(&self) -> Arc<LiveConfig> {
+        self.live.borrow().clone()
+    }
+
+    /// The current configuration.
+    pub fn config(&self) -> Arc<BrokerConfig> {
+        self.live().current().clone()
+    }
+
+    /// A function that returns the current configuration, for parts of the node that do not know this type.
+    pub fn config_source(&self) -> impl Fn() -> Arc<BrokerConfig> + Send + Sync + use<> {
+        let live = self.live.subscribe();
+        move || live.borrow().current().clone()
+    }
+
+    /// Dynamic configs of a resource, from the metadata log.
+    pub fn stored_configs(&self, kind: ResourceKind, name: &str) -> Properties {
+        let image = self.image();
+        let held = image.config(&ConfigResource::new(kind, name));
+        let pairs = held.into_iter().flat_map(|values| values.iter());
+        pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()
+    }
+
+    /// Whether clients can use the consumer group protocol of KIP-848: the cluster's features and the configuration must allow it.
+    pub fn has_consumer_protocol(&self) -> bool {
+        let config = self.config();
+        let served = config.values().list("group.coordinator.rebalance.protocols");
+        self.image().feature(feature::GROUP_VERSION) >= 1 && served.iter().any(|name| name == "consumer")
+    }
+
+    /// An unfenced broker, and its endpoint on the listener that `peer` uses.
+    pub fn endpoint_of<'a>(
+        &self,
+        peer: &'a Peer,
+        image: &'a Image,
+        broker: NodeId,
+    ) -> Option<(&'a Arc<Broker>, &'a Endpoint)> {
+        let (broker, endpoint) = image.reachable(broker, &peer.listener)?;
+        Some((broker, self.told(peer, broker, endpoint)))
+    }
+
+    /// All unfenced brokers, and their endpoints on the listener that `peer` uses.
+    pub fn reachable_brokers<'a>(
+        &'a self,
+        peer: &'a Peer,
+        image: &'a Image,
+    ) -> impl Iterator<Item = (&'a Arc<Broker>, &'a Endpoint)> {
+        let reachable = image.reachable_brokers(&peer.listener);
+        reachable.map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
+    }
+
+    /// The endpoint that `peer` is told for `broker`. For this broker it may differ from the registered `endpoint`.
+    pub fn told<'a>(&self, peer: &'a Peer, broker: &Broker, endpoint: &'a Endpoint) -> &'a Endpoint {
+        let own = peer.told.as_ref().filter(|_| broker.id == self.node_id);
+        own.unwrap_or(endpoint)
+    }
+
+    /// The broker that responses name as the controller. It can be any broker, because each forwards requests to the active controller.
+    pub fn any_broker(&self, peer: &Peer, image: &Image) -> NodeId {
+        let own = image.reachable(self.node_id, &peer.listener);
+        let any = own.or_else(|| image.reachable_brokers(&peer.listener).next());
+        any.map_or(-1, |(broker, _)| broker.id)
+    }
+}

@@ -1,0 +1,48 @@
+//! The services of a node, in groups. A handler takes only the groups that it needs.
+
+mod controller;
+mod coordinators;
+mod metadata;
+mod partitions;
+
+pub use controller::{Controlled, ControllerAccess, ControllerAt, pass_on};
+pub use coordinators::Coordination;
+pub(crate) use coordinators::only;
+pub use metadata::Metadata;
+pub use partitions::Partitions;
+
+use crate::session::logins::Logins;
+use crate::session::throttle::Usage;
+use crate::session::users::UserSources;
+use ottla_base::clock::SharedClock;
+use ottla_base::config::loggers::Loggers;
+use ottla_base::types::Uuid;
+use ottla_decisions::auth::authorizer::Authorizer;
+use std::sync::Arc;
+
+/// All services of a node. The table in `api/mod.rs` names these fields to pass them to a handler.
+pub struct Services {
+    pub process: Process,
+    pub metadata: Arc<Metadata>,
+    pub controller: ControllerAccess,
+    pub partitions: Partitions,
+    pub coordinators: Coordination,
+    pub security: ClientSecurity,
+}
+
+/// What belongs to this process and not to the cluster: its clock, its random ids and its log levels.
+pub struct Process {
+    pub clock: SharedClock,
+    /// Returns a new random id.
+    pub fresh_id: fn() -> Uuid,
+    pub loggers: Box<dyn Loggers + Send + Sync>,
+}
+
+/// Decides which clients may log in, what they may do, and how much of this node they may use.
+pub struct ClientSecurity {
+    /// `None` without an authorizer: then every client may do everything.
+    pub authorizer: Option<Arc<Authorizer>>,
+    pub users: UserSources,
+    pub logins: Logins,
+    pub usage: Arc<Usage>,
+}
