@@ -6,6 +6,7 @@ use crate::support::{Broker, Start, TestFolder, roles, users};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, Codec};
+use ottla_base::types::ErrorCode;
 use ottla_schema::produce_response::ProduceResponse;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -128,6 +129,35 @@ fn metrics_of_the_strimzi_dashboard_exist_and_count_client_traffic() {
     let connections =
         "kafka_server_socket_server_metrics_connection_count{listener=\"PLAINTEXT\",networkProcessor=\"0\"}";
     assert_eq!(metrics[connections], 1.0);
+}
+
+/// A batch that unpacks to more than 4 MiB is validated in a second attempt, on another thread.
+#[test]
+fn a_batch_that_takes_long_to_validate_is_counted_once() {
+    let watched = start();
+    let mut client = Client::connect(watched.broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    let compacted = [("cleanup.policy", "compact")];
+    assert_eq!(client.create_topic("compacted", 1, &compacted).unwrap(), 0);
+    client.await_leaders().unwrap();
+    // Only the last record has no key, so the compacted topic cannot refuse the batch before it is unpacked.
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    batch.push(1, Some(b"key"), Some(&vec![0; 8 << 20]), &[]);
+    batch.push(1, None, Some(b"value"), &[]);
+    let batch = batch.finish(Compression::of(Codec::Gzip));
+    for (topic, error, failed) in [
+        ("t", ErrorCode::None, 0.0),
+        ("compacted", ErrorCode::InvalidRecord, 1.0),
+    ] {
+        assert_eq!(
+            client.produce(topic, 0, batch.clone()).unwrap().error_code,
+            error.code()
+        );
+        let metrics = watched.metrics();
+        let count = |name| metrics[&format!("kafka_server_brokertopicmetrics_{name}_total{{topic=\"{topic}\"}}")];
+        assert_eq!(count("totalproducerequests"), 1.0, "{topic}");
+        assert_eq!(count("failedproducerequests"), failed, "{topic}");
+    }
 }
 
 #[test]
