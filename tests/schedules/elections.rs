@@ -99,9 +99,10 @@ async fn produce(replicas: &Replicas, value: u8, acknowledged: &Acknowledged) {
     let records = batch.finish(Compression::NONE);
     loop {
         for replica in replicas {
-            let Ok((appended, uncommitted)) = replica.append(&records, true, Proof::Missing, NOW) else {
+            let Ok(attempt) = replica.append(&records, true, Proof::Missing, NOW) else {
                 continue;
             };
+            let (appended, uncommitted) = attempt.done().expect("a small batch");
             if appended.flush_due {
                 replica.flush(NOW).expect("a log that works");
             }

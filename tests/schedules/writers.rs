@@ -74,7 +74,7 @@ fn produce(partition: &Partition, producer: i64) -> Vec<(Sent, i64)> {
         batch.push(NOW, Some(b"k"), Some(b"v"), &[]);
         let records = batch.finish(Compression::NONE);
         let appended = partition.append(&records, true, Proof::Missing, NOW);
-        let (appended, _) = appended.expect("it comes in order");
+        let (appended, _) = appended.expect("it comes in order").done().expect("a small batch");
         if appended.flush_due {
             partition.flush(NOW).expect("a log that works");
         }

@@ -6,34 +6,25 @@ pub use crate::system::may_take_long;
 
 thread_local! {
     static OTHERS_WAIT: Cell<bool> = const { Cell::new(false) };
-    static LONG: Cell<Long> = const { Cell::new(Long::MayBe) };
 }
 
-/// What to do with a step that turns out to take long.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Long {
-    MayBe,
-    IsLeft,
-    WasLeft,
+/// The result of work that was only tried as far as it is quick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Attempt<T> {
+    Done(T),
+    /// Nothing has changed. The caller has to repeat the work on a thread that may block.
+    TakesLong,
 }
 
-/// Runs only quick steps. `None` if a step takes long; the caller then repeats it where it may block.
-pub fn unless_long<T>(act: impl FnOnce() -> T) -> Option<T> {
-    let before = LONG.replace(Long::IsLeft);
-    let done = act();
-    match LONG.replace(before) {
-        Long::WasLeft => None,
-        Long::MayBe | Long::IsLeft => Some(done),
+impl<T> Attempt<T> {
+    /// The result, or `None` if the work takes long.
+    pub fn done(self) -> Option<T> {
+        match self {
+            Attempt::Done(result) => Some(result),
+            Attempt::TakesLong => None,
+        }
     }
-}
-
-/// Called before a step that takes long, while nothing has changed yet. If this returns `true`, the caller must stop; its result is ignored.
-pub fn is_left() -> bool {
-    let left = LONG.get() != Long::MayBe;
-    if left {
-        LONG.set(Long::WasLeft);
-    }
-    left
 }
 
 /// Marks work on a thread that also serves other clients.
@@ -47,18 +38,4 @@ pub fn quickly<T>(act: impl FnOnce() -> T) -> T {
 /// Whether other clients are waiting for this thread.
 pub fn others_wait() -> bool {
     OTHERS_WAIT.get()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_work_is_postponed_only_if_the_caller_can_repeat_it() {
-        let long = || if is_left() { "left" } else { "done" };
-        assert_eq!(long(), "done");
-        assert_eq!(unless_long(long), None);
-        assert_eq!(unless_long(|| "quick"), Some("quick"));
-        assert_eq!(long(), "done");
-    }
 }

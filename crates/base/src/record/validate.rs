@@ -3,7 +3,7 @@
 //! The client's bytes are not copied. Offset and leader epoch are not part of the checksum, so only the header is
 //! replaced, unless the topic uses another codec.
 
-use crate::blocking::{is_left, may_take_long};
+use crate::blocking::may_take_long;
 use crate::record::batch::{Batch, batches};
 use crate::record::compress::{Codec, Compression, Packer};
 use crate::record::header::{BatchHeader, HEADER_SIZE, LOG_OVERHEAD, MAGIC};
@@ -149,13 +149,12 @@ pub fn validate(
     let too_much = || Rejection::new(ErrorCode::UnknownServerError, "the batch is too much work");
     match within(QUICK) {
         Some(judged) => judged,
-        None if is_left() => Err(too_much()),
         None => may_take_long(|| within(ANY_WORK)).unwrap_or_else(|| Err(too_much())),
     }
 }
 
 /// Work that takes a few milliseconds. Work is measured in the number of bytes that can be decompressed in the same time.
-const QUICK: u64 = 4 << 20;
+pub const QUICK: u64 = 4 << 20;
 pub const ANY_WORK: u64 = u64::MAX;
 
 /// Like `validate`, but returns `None` if the check needs more work than `most`.

@@ -9,6 +9,7 @@ use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
+use ottla_base::blocking::Attempt;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE, MAGIC};
 use ottla_base::record::validate;
@@ -80,6 +81,22 @@ impl Log {
         let mut writer = self.writer();
         self.usable()?;
         self.append_accepted(&mut writer, accepted, how, &settings, now)
+    }
+
+    /// Like `append`, but appends nothing if the validation of the batch takes long.
+    pub fn append_if_quick(&self, records: &Bytes, how: &How, now: Timestamp) -> Result<Attempt<Appended>, Rejection> {
+        self.usable()?;
+        let settings = self.settings();
+        let (most, rules) = (validate::QUICK, &settings.batches);
+        let Some(accepted) =
+            validate::validate_within(most, records, rules, how.origin, &self.name, now).transpose()?
+        else {
+            return Ok(Attempt::TakesLong);
+        };
+        let mut writer = self.writer();
+        self.usable()?;
+        self.append_accepted(&mut writer, accepted, how, &settings, now)
+            .map(Attempt::Done)
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than `most`.

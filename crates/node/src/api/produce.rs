@@ -16,7 +16,7 @@ use crate::session::outcome::{Reply, encoded};
 use crate::session::peer::Peer;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::blocking::unless_long;
+use ottla_base::blocking::Attempt;
 use ottla_base::clock::milliseconds;
 use ottla_base::protocol::topics;
 use ottla_base::record::validate;
@@ -372,9 +372,10 @@ impl Appender<'_> {
         let partition = self.partitions.replicas.find(self.image, id, data.index)?;
         let proof = self.proofs.at(place, self.cx.prefix.version)?;
         let now = self.partitions.clock.now();
-        match unless_long(|| partition.append(records, self.acks == ALL, proof, now)) {
-            Some(appended) => self.note(&partition, records.len(), place, appended),
-            None => {
+        match partition.append(records, self.acks == ALL, proof, now) {
+            Ok(Attempt::Done(appended)) => self.note(&partition, records.len(), place, Ok(appended)),
+            Err(rejection) => self.note(&partition, records.len(), place, Err(rejection)),
+            Ok(Attempt::TakesLong) => {
                 self.to_append.push(ToAppend {
                     partition,
                     records: records.clone(),

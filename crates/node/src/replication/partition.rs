@@ -8,7 +8,7 @@ use crate::replication::traffic::Traffic;
 use crate::replication::waiting::Waiters;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::blocking::{may_take_long, quickly};
+use ottla_base::blocking::{Attempt, may_take_long, quickly};
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::record::validate::{Accepted, Rejection};
 use ottla_base::system::rules::{Rule, holds};
@@ -232,15 +232,20 @@ impl Partition {
         self.held.read()
     }
 
-    /// Appends a client's batch. `wants_all` is set for acks=all.
+    /// Appends a client's batch. `wants_all` is set for acks=all. A batch that takes long to validate is not appended:
+    /// the caller has to use `validate_within` and `append_validated` for it.
     pub fn append(
         &self,
         records: &Bytes,
         wants_all: bool,
         proof: Proof,
         now: Timestamp,
-    ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
-        self.append_as_leader(wants_all, proof, |log, how| log.append(records, how, now))
+    ) -> Result<Attempt<(Appended, Option<Uncommitted>)>, Rejection> {
+        let (held, how) = self.admit(wants_all, proof)?;
+        let Attempt::Done(appended) = quickly(|| held.log.append_if_quick(records, &how, now))? else {
+            return Ok(Attempt::TakesLong);
+        };
+        Ok(Attempt::Done((appended, self.appended(held, &appended))))
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than `most`. No lock is held meanwhile, so the
@@ -258,15 +263,13 @@ impl Partition {
         proof: Proof,
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
-        self.append_as_leader(wants_all, proof, |log, how| log.append_validated(accepted, how, now))
+        let (held, how) = self.admit(wants_all, proof)?;
+        let appended = quickly(|| held.log.append_validated(accepted, &how, now))?;
+        Ok((appended, self.appended(held, &appended)))
     }
 
-    fn append_as_leader(
-        &self,
-        wants_all: bool,
-        proof: Proof,
-        append: impl FnOnce(&Log, &How) -> Result<Appended, Rejection>,
-    ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
+    /// Checks that a client may append now. Returns the partition's lock, and how to append under it.
+    fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, How), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
         if !held.role.leads {
@@ -282,9 +285,7 @@ impl Partition {
             proof,
             ..How::client(held.role.leader_epoch)
         };
-        let appended = quickly(|| append(&held.log, &how))?;
-        let uncommitted = self.appended(held, &appended);
-        Ok((appended, uncommitted))
+        Ok((held, how))
     }
 
     /// Appends records of this broker itself, such as transaction markers. Fails if it no longer leads in the epoch that `how` names.
