@@ -1,12 +1,6 @@
 //! Handles steps that are usually quick but may take long, for example because a disk is slow or a batch decompresses to gigabytes.
 
-use std::cell::Cell;
-
 pub use crate::system::may_take_long;
-
-thread_local! {
-    static OTHERS_WAIT: Cell<bool> = const { Cell::new(false) };
-}
 
 /// The result of work that was only tried as far as it is quick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,15 +21,11 @@ impl<T> Attempt<T> {
     }
 }
 
-/// Marks work on a thread that also serves other clients.
-pub fn quickly<T>(act: impl FnOnce() -> T) -> T {
-    let before = OTHERS_WAIT.replace(true);
-    let done = act();
-    OTHERS_WAIT.set(before);
-    done
-}
-
-/// Whether other clients are waiting for this thread.
-pub fn others_wait() -> bool {
-    OTHERS_WAIT.get()
+/// Which kind of thread may run a step that waits for a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Thread {
+    /// The thread may also serve other clients. Their tasks move to another thread before this one waits.
+    MayServeClients,
+    /// The thread simply waits. This saves system calls when much is read that is not cached.
+    MayWait,
 }

@@ -5,8 +5,9 @@
 
 use crate::storage::file_pool::{FilePool, PooledFile};
 use crate::storage::folder::{DELETED, Folder};
-use crate::storage::positioned::read_at_most;
+use crate::storage::positioned::read_on;
 use crate::storage::replace::{remove_if_there, rename_if_there, with_suffix};
+use ottla_base::blocking::Thread;
 use ottla_base::locks::atomic::{AtomicBool, AtomicU32, Ordering};
 use ottla_base::system;
 use ottla_base::system::crash_point;
@@ -117,7 +118,7 @@ impl<const N: usize> EntryFile<N> {
         }
         let file = self.file.get(|| self.path())?;
         let mut entry = [0; N];
-        let read = read_at_most(&file, &mut entry, u64::from(index) * N as u64)?;
+        let read = read_on(Thread::MayServeClients, &file, &mut entry, u64::from(index) * N as u64)?;
         Ok((read == N).then_some(entry))
     }
 
@@ -132,7 +133,7 @@ impl<const N: usize> EntryFile<N> {
         while next < count {
             let wanted = block.min(count - next);
             bytes.resize(wanted as usize * N, 0);
-            let read = read_at_most(&file, &mut bytes, u64::from(next) * N as u64)?;
+            let read = read_on(Thread::MayServeClients, &file, &mut bytes, u64::from(next) * N as u64)?;
             let (entries, _) = bytes.get(..read).unwrap_or_default().as_chunks();
             if !entries.iter().all(&mut visit) || read < bytes.len() {
                 return Ok(());

@@ -1,6 +1,6 @@
 //! Reads and writes at a position in a file. Only this module uses the special Linux calls and their portable replacements.
 
-use ottla_base::blocking::{may_take_long, others_wait};
+use ottla_base::blocking::{Thread, may_take_long};
 use ottla_base::system::crash_point::half;
 use ottla_base::system::{crash_point, portable_io, read_cached};
 use std::fs::File;
@@ -35,13 +35,17 @@ fn write_one_by_one_at(file: &File, head: &[u8], body: &[u8], position: u64) -> 
     file.write_all_at(body, position + head.len() as u64)
 }
 
-/// Reads as many bytes into `buffer` as the file has from `position` on. If the read must wait for the disk, other tasks of this thread move to another
-/// thread.
+/// Reads as many bytes into `buffer` as the file has from `position` on. The calling thread waits for the disk.
 pub fn read_at_most(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    read_on(Thread::MayWait, file, buffer, position)
+}
+
+/// Like `read_at_most`. `thread` tells whether other tasks have to move to another thread if the read must wait.
+pub fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
         let (rest, at) = (&mut buffer[filled..], position + filled as u64);
-        let read = if others_wait() {
+        let read = if thread == Thread::MayServeClients {
             match read_cached(file, rest, at) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => may_take_long(|| file.read_at(rest, at)),
                 read => read,

@@ -1,6 +1,7 @@
 //! Reads the batches of a `.log` file by their headers, and optionally verifies their checksums.
 
-use crate::storage::positioned::{next_data, read_at_most};
+use crate::storage::positioned::{next_data, read_on};
+use ottla_base::blocking::Thread;
 use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE, MAGIC, MAGIC_AT};
 use ottla_base::types::Offset;
 use std::cell::Cell;
@@ -42,6 +43,7 @@ pub struct Scan<'a> {
     window: Vec<u8>,
     window_at: u64,
     filled: usize,
+    thread: Thread,
 }
 
 impl Drop for Scan<'_> {
@@ -71,7 +73,14 @@ impl<'a> Scan<'a> {
             window,
             window_at: 0,
             filled: 0,
+            thread: Thread::MayWait,
         }
+    }
+
+    /// Sets the kind of thread that runs this scan. By default it is one that may wait for the disk.
+    pub fn on(mut self, thread: Thread) -> Scan<'a> {
+        self.thread = thread;
+        self
     }
 
     pub fn position(&self) -> u64 {
@@ -201,7 +210,7 @@ impl<'a> Scan<'a> {
         let inside = |at: u64, filled: usize| at <= position && position + length as u64 <= at + filled as u64;
         if !inside(self.window_at, self.filled) {
             let room = (self.end.saturating_sub(position)).min(self.window.len() as u64) as usize;
-            self.filled = read_at_most(self.file, &mut self.window[..room], position)?;
+            self.filled = read_on(self.thread, self.file, &mut self.window[..room], position)?;
             self.window_at = position;
         }
         Ok(inside(self.window_at, self.filled))

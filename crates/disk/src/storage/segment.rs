@@ -8,12 +8,13 @@ use crate::storage::file_pool::{FilePool, PooledFile};
 use crate::storage::folder::Folder;
 use crate::storage::index_builder::{DEFAULT_INTERVAL, IndexBuilder};
 use crate::storage::offset_index::{OffsetEntry, OffsetIndex};
-use crate::storage::positioned::{read_at_most, write_pair_at};
+use crate::storage::positioned::{read_on, write_pair_at};
 use crate::storage::replace::{remove_if_there, rename_if_there, with_suffix};
 use crate::storage::scan::{LARGE_WINDOW, SMALL_WINDOW, Scan, Scanned};
 use crate::storage::time_index::{TimeEntry, TimeIndex};
 use crate::storage::txn_index::TxnIndex;
 use crate::storage::{folder, limits};
+use ottla_base::blocking::Thread;
 use ottla_base::locks::atomic::{AtomicU64, Ordering};
 use ottla_base::locks::{Mutex, MutexGuard, RwLock};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
@@ -236,7 +237,9 @@ impl Segment {
             return known;
         }
         let mut header = [0; HEADER_SIZE];
-        let read = self.file().and_then(|file| read_at_most(&file, &mut header, 0));
+        let read = self
+            .file()
+            .and_then(|file| read_on(Thread::MayServeClients, &file, &mut header, 0));
         let first = BatchHeader::parse(&header).filter(|header| read.is_ok() && header.is_plausible(0));
         self.state().first_timestamp = first.map(|header| header.max_timestamp);
         first.map(|header| header.max_timestamp)
@@ -268,7 +271,7 @@ impl Segment {
                 .iter()
                 .find(|damage| (damage.from..damage.to).contains(&position))
         };
-        let mut scan = Scan::new(&file, start, end, self.base_offset, window);
+        let mut scan = Scan::new(&file, start, end, self.base_offset, window).on(Thread::MayServeClients);
         loop {
             // Damage is skipped before the header is parsed: a wrong length would lead past good batches, or into the middle of one.
             if let Some(damage) = damage_at(scan.position()).filter(|_| scan.position() < end) {
@@ -343,7 +346,7 @@ impl Segment {
 
     pub fn is_batch_at(&self, file: &File, entry: &OffsetEntry) -> io::Result<bool> {
         let mut header = [0; HEADER_SIZE];
-        let read = read_at_most(file, &mut header, u64::from(entry.position))?;
+        let read = read_on(Thread::MayServeClients, file, &mut header, u64::from(entry.position))?;
         let header = BatchHeader::parse(&header);
         let found = header.filter(|header| read == HEADER_SIZE && header.is_plausible(self.base_offset));
         Ok(found.is_some_and(|header| header.last_offset() == entry.last_offset))

@@ -7,7 +7,7 @@ use crate::fetcher::{FetcherKey, Post, Surroundings, requests};
 use crate::replication::following::Standing;
 use crate::replication::partition::Partition;
 use compact_str::CompactString;
-use ottla_base::blocking::{may_take_long, quickly};
+use ottla_base::blocking::may_take_long;
 use ottla_base::clock::{SharedClock, Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::validate::Rejection;
@@ -198,7 +198,7 @@ impl Fetcher {
         if self.busy {
             may_take_long(act)
         } else {
-            quickly(act)
+            act()
         }
         if outdated {
             // The leader assumes that this replica knows what it has just sent. With a new session it sends everything again.

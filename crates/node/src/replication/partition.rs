@@ -8,7 +8,7 @@ use crate::replication::traffic::Traffic;
 use crate::replication::waiting::Waiters;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::blocking::{Attempt, may_take_long, quickly};
+use ottla_base::blocking::{Attempt, may_take_long};
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::record::validate::{Accepted, Rejection};
 use ottla_base::system::rules::{Rule, holds};
@@ -242,7 +242,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Attempt<(Appended, Option<Uncommitted>)>, Rejection> {
         let (held, how) = self.admit(wants_all, proof)?;
-        let Attempt::Done(appended) = quickly(|| held.log.append_if_quick(records, &how, now))? else {
+        let Attempt::Done(appended) = held.log.append_if_quick(records, &how, now)? else {
             return Ok(Attempt::TakesLong);
         };
         Ok(Attempt::Done((appended, self.appended(held, &appended))))
@@ -264,7 +264,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
         let (held, how) = self.admit(wants_all, proof)?;
-        let appended = quickly(|| held.log.append_validated(accepted, &how, now))?;
+        let appended = held.log.append_validated(accepted, &how, now)?;
         Ok((appended, self.appended(held, &appended)))
     }
 
@@ -338,7 +338,7 @@ impl Partition {
     }
 
     pub fn read(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
-        let read = quickly(|| self.read_log(reading));
+        let read = self.read_log(reading);
         if reading.follower.is_none() {
             self.traffic.fetched.add(reading.reports.into());
             self.traffic.failed_to_fetch.add(read.is_err().into());

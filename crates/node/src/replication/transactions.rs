@@ -2,7 +2,6 @@
 
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
-use ottla_base::blocking::quickly;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::control::EndMarker;
 use ottla_base::record::validate::Rejection;
@@ -31,7 +30,7 @@ impl Partition {
         if !held.role.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let begun = quickly(|| held.log.begin_verification(beginner, now));
+        let begun = held.log.begin_verification(beginner, now);
         begun.map_err(|rejection| rejection.code)
     }
 
