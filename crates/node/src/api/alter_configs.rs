@@ -43,21 +43,24 @@ pub async fn handle(
             .await?
             .responses
     };
-    let responses = answer_all(
-        request.resources,
-        verdicts,
-        decided,
-        |resource, error, error_message| AlterConfigsResourceResponse {
-            error_code: error.code(),
-            error_message,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name,
-        },
-    );
+    let responses = answer_all(&request.resources, verdicts, decided, encode);
     Ok(AlterConfigsResponse {
         responses,
         ..Default::default()
     })
+}
+
+fn encode(
+    resource: &AlterConfigsResource,
+    error: ErrorCode,
+    error_message: Option<CompactString>,
+) -> AlterConfigsResourceResponse {
+    AlterConfigsResourceResponse {
+        error_code: error.code(),
+        error_message,
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.clone(),
+    }
 }
 
 fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> Verdict {
@@ -103,12 +106,7 @@ impl Controlled for AlterConfigsRequest {
     }
 
     fn refuse(&self, error: ErrorCode) -> AlterConfigsResponse {
-        let refused = self.resources.iter().map(|resource| AlterConfigsResourceResponse {
-            error_code: error.code(),
-            error_message: None,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-        });
+        let refused = self.resources.iter().map(|resource| encode(resource, error, None));
         AlterConfigsResponse {
             responses: refused.collect(),
             ..Default::default()

@@ -19,9 +19,8 @@ pub async fn handle(
         return controller.control(cx, request).await;
     }
     Ok(ExpireDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
         expiry_timestamp_ms: NO_TIME,
-        ..ExpireDelegationTokenResponse::default()
+        ..request.refuse(ErrorCode::DelegationTokenRequestNotAllowed)
     })
 }
 

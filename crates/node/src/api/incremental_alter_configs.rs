@@ -46,7 +46,7 @@ pub async fn handle(
             .await?
             .responses
     };
-    let responses = answer_all(request.resources, verdicts, decided, encode);
+    let responses = answer_all(&request.resources, verdicts, decided, encode);
     Ok(IncrementalAlterConfigsResponse {
         responses,
         ..Default::default()
@@ -78,12 +78,12 @@ async fn at_controller(
     let mut response = controller.control(cx, decided).await?;
     response
         .responses
-        .extend(answer_all(loggers, verdicts, Vec::new(), encode));
+        .extend(answer_all(&loggers, verdicts, Vec::new(), encode));
     Ok(response)
 }
 
 fn encode(
-    resource: AlterConfigsResource,
+    resource: &AlterConfigsResource,
     error: ErrorCode,
     error_message: Option<CompactString>,
 ) -> AlterConfigsResourceResponse {
@@ -91,7 +91,7 @@ fn encode(
         error_code: error.code(),
         error_message,
         resource_type: resource.resource_type,
-        resource_name: resource.resource_name,
+        resource_name: resource.resource_name.clone(),
     }
 }
 
@@ -157,12 +157,7 @@ impl Controlled for IncrementalAlterConfigsRequest {
     }
 
     fn refuse(&self, error: ErrorCode) -> IncrementalAlterConfigsResponse {
-        let refused = self.resources.iter().map(|resource| AlterConfigsResourceResponse {
-            error_code: error.code(),
-            error_message: None,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-        });
+        let refused = self.resources.iter().map(|resource| encode(resource, error, None));
         IncrementalAlterConfigsResponse {
             responses: refused.collect(),
             ..Default::default()

@@ -19,9 +19,8 @@ pub async fn handle(
         return controller.control(cx, request).await;
     }
     Ok(RenewDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
         expiry_timestamp_ms: NO_TIME,
-        ..RenewDelegationTokenResponse::default()
+        ..request.refuse(ErrorCode::DelegationTokenRequestNotAllowed)
     })
 }
 

@@ -4,13 +4,14 @@
 //! node can win it without this vote.
 
 use crate::handling::quorum_requests;
+use crate::handling::quorum_requests::{name_leader, only_partition};
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_schema::vote_request;
 use ottla_schema::vote_request::VoteRequest;
-use ottla_schema::vote_response::{NodeEndpoint, PartitionData, TopicData, VoteResponse};
+use ottla_schema::vote_response::VoteResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -21,32 +22,11 @@ pub async fn handle(
     if quorum_requests::is_other_cluster(quorum, request.cluster_id.as_ref()) {
         return Ok(refused(ErrorCode::InconsistentClusterId));
     }
-    let Some(candidacy) = only_partition(&request) else {
+    let Some(candidacy) = only_partition!(request) else {
         return Ok(refused(ErrorCode::InvalidRequest));
     };
-    let status = quorum.status();
-    let partition = PartitionData {
-        error_code: check(quorum, request.voter_id, candidacy)
-            .err()
-            .map_or(0, ErrorCode::code),
-        leader_id: status.leader_id,
-        leader_epoch: status.leader_epoch,
-        vote_granted: false,
-        ..PartitionData::default()
-    };
-    let endpoint = quorum_requests::leader_endpoint(cx, quorum).map(|endpoint| NodeEndpoint {
-        node_id: endpoint.node_id,
-        host: endpoint.host,
-        port: endpoint.port,
-    });
-    Ok(VoteResponse {
-        topics: vec![TopicData {
-            topic_name: quorum_requests::METADATA_TOPIC.into(),
-            partitions: vec![partition],
-        }],
-        node_endpoints: endpoint.into_iter().collect(),
-        ..VoteResponse::default()
-    })
+    let checked = check(quorum, request.voter_id, candidacy);
+    Ok(name_leader!(vote_response::VoteResponse, cx, quorum, checked))
 }
 
 fn refused(error: ErrorCode) -> VoteResponse {
@@ -54,14 +34,6 @@ fn refused(error: ErrorCode) -> VoteResponse {
         error_code: error.code(),
         ..VoteResponse::default()
     }
-}
-
-fn only_partition(request: &VoteRequest) -> Option<&vote_request::PartitionData> {
-    let [topic] = &request.topics[..] else { return None };
-    let [partition] = &topic.partitions[..] else {
-        return None;
-    };
-    (topic.topic_name == quorum_requests::METADATA_TOPIC && partition.partition_index == 0).then_some(partition)
 }
 
 fn check(quorum: &QuorumHandle, voter_id: i32, candidacy: &vote_request::PartitionData) -> Result<(), ErrorCode> {

@@ -72,14 +72,14 @@ pub fn judge_all<T: Clone>(
 
 /// Combines the results of this broker and of the controller (`decided`) in the order of the resources.
 pub fn answer_all<T, A>(
-    resources: Vec<T>,
+    resources: &[T],
     verdicts: Vec<Verdict>,
     decided: Vec<A>,
-    encode: impl Fn(T, ErrorCode, Option<CompactString>) -> A,
+    encode: impl Fn(&T, ErrorCode, Option<CompactString>) -> A,
 ) -> Vec<A> {
     let mut decided = decided.into_iter();
     let answers = resources
-        .into_iter()
+        .iter()
         .zip(verdicts)
         .filter_map(|(resource, verdict)| match verdict {
             Verdict::Forward => decided.next(),

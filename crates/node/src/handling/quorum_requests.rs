@@ -43,6 +43,53 @@ pub fn leader_endpoint(cx: &Context, quorum: &QuorumHandle) -> Option<LeaderEndp
     })
 }
 
+/// The only partition of a request, if it is that of the metadata log.
+macro_rules! only_partition {
+    ($request:expr) => {
+        match &$request.topics[..] {
+            [topic] if topic.topic_name == $crate::handling::quorum_requests::METADATA_TOPIC => {
+                match &topic.partitions[..] {
+                    [partition] if partition.partition_index == 0 => Some(partition),
+                    _ => None,
+                }
+            }
+            _ => None,
+        }
+    };
+}
+
+/// A response that names the leader of the metadata quorum and its address. Vote, BeginQuorumEpoch and EndQuorumEpoch
+/// have responses of the same shape, but of different types; `$schema` is the module of those types.
+macro_rules! name_leader {
+    ($schema:ident::$response:ident, $cx:expr, $quorum:expr, $checked:expr) => {{
+        use ottla_schema::$schema::{NodeEndpoint, PartitionData, TopicData};
+        use $crate::handling::quorum_requests::{METADATA_TOPIC, leader_endpoint};
+        let error_code = $checked.err().map_or(0, ottla_base::types::ErrorCode::code);
+        let status = $quorum.status();
+        let partition = PartitionData {
+            error_code,
+            leader_id: status.leader_id,
+            leader_epoch: status.leader_epoch,
+            ..PartitionData::default()
+        };
+        let endpoint = leader_endpoint($cx, $quorum).map(|endpoint| NodeEndpoint {
+            node_id: endpoint.node_id,
+            host: endpoint.host,
+            port: endpoint.port,
+        });
+        $response {
+            topics: vec![TopicData {
+                topic_name: METADATA_TOPIC.into(),
+                partitions: vec![partition],
+            }],
+            node_endpoints: endpoint.into_iter().collect(),
+            ..$response::default()
+        }
+    }};
+}
+
+pub(crate) use {name_leader, only_partition};
+
 /// Checks a request between voters: its epoch must not be outdated, and the sender must be named.
 pub fn check_voter_request(quorum: &QuorumHandle, sender: NodeId, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     if epoch < quorum.status().leader_epoch {
