@@ -1,19 +1,16 @@
 //! The group coordinators on this broker: finds the one for a group and passes commands to it.
 
-use crate::coordinator::runtime::{Coordinators, Linger, Maker};
-use crate::coordinator::topic::{Topic, world};
+use crate::coordinator::runtime::Linger;
+use crate::coordinator::topic::{Host, Topic, Tuning};
 use crate::coordinator::transactional::Within;
-use crate::quorum::observer::Published;
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::replicas::Replicas;
 use crate::replication::transactions::Ending;
-use ottla_base::clock::{SharedClock, milliseconds};
+use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::types::{ErrorCode, NodeId, PartitionId};
+use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply};
 use ottla_decisions::metadata::{Changes, Image};
-use std::sync::Arc;
 
 const TOPIC: &str = "__consumer_offsets";
 
@@ -24,28 +21,20 @@ pub struct GroupCoordinators {
 
 impl GroupCoordinators {
     /// Must be called within a tokio runtime.
-    pub fn new(
-        node_id: NodeId,
-        replicas: Arc<Replicas>,
-        published: Arc<Published>,
-        config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
-        clock: SharedClock,
-    ) -> GroupCoordinators {
-        let own = config();
+    pub fn new(host: &Host) -> GroupCoordinators {
+        let own = (host.config)();
         let linger = Linger::of_ms(own.values().int("group.coordinator.append.linger.ms"));
         let compression = compression(&own);
         let patience = own.values().int("offsets.commit.timeout.ms");
         let errands = own.values().int("group.coordinator.background.threads");
-        let maker = Maker {
-            machine: Box::new(Groups::new),
-            world: Box::new(world(published, config, clock.clone())),
+        let tuning = Tuning {
             compression,
             linger,
             patience: milliseconds(patience),
             errands: usize::try_from(errands).unwrap_or(1),
         };
         GroupCoordinators {
-            topic: Topic::new(TOPIC, node_id, replicas, Coordinators::new(maker, clock)),
+            topic: Topic::new(TOPIC, Groups::new, host, tuning),
         }
     }
 

@@ -1,15 +1,13 @@
 //! Writes transaction markers into the partitions that this broker leads, for a transaction coordinator on this or on
 //! another broker.
 
+use crate::coordinator::Host;
 use crate::coordinator::groups::GroupCoordinators;
-use crate::quorum::observer::Published;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
-use crate::replication::replicas::Replicas;
 use crate::replication::transactions::{Ending, Proof};
 use compact_str::CompactString;
-use ottla_base::clock::{SharedClock, milliseconds};
-use ottla_base::config::BrokerConfig;
+use ottla_base::clock::milliseconds;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
 use ottla_decisions::metadata::Image;
@@ -23,18 +21,15 @@ use tokio::time::timeout_at;
 
 /// Writes transaction markers on this broker.
 pub struct MarkerWriter {
-    pub replicas: Arc<Replicas>,
+    pub host: Host,
     pub groups: Arc<GroupCoordinators>,
-    pub published: Arc<Published>,
-    pub config: Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
-    pub clock: SharedClock,
 }
 
 impl MarkerWriter {
     /// Writes all markers first, then waits until all in-sync replicas have them.
     pub async fn write(&self, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-        let image = self.published.image();
-        let patience = milliseconds((self.config)().request_timeout_ms());
+        let image = self.host.published.image();
+        let patience = milliseconds((self.host.config)().request_timeout_ms());
         let markers = request.markers.into_iter();
         let written: Vec<_> = markers.map(|marker| self.append_all(&image, marker)).collect();
         let deadline = Instant::now() + patience;
@@ -77,14 +72,14 @@ impl MarkerWriter {
     fn append(&self, image: &Image, ending: &Ending, topic: &str, index: PartitionId) -> Written {
         let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         // This is also the error if another broker leads the partition. The coordinator then looks for the leader again.
-        let partition = self.replicas.find(image, id, index);
+        let partition = self.host.replicas.find(image, id, index);
         let partition = partition.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
         let uncommitted = if topic == self.groups.topic() {
             // The group coordinator has to learn whether the offsets in its partition were committed.
             self.groups.end_transaction(index, ending).map_err(of_partition)
         } else {
             let epoch = partition.role().leader_epoch;
-            let ended = partition.end_transaction(ending, epoch, self.clock.now());
+            let ended = partition.end_transaction(ending, epoch, self.host.clock.now());
             ended.map_err(|rejection| rejection.code)
         };
         Ok(uncommitted?.map(|uncommitted| (partition, uncommitted)))

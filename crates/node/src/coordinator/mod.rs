@@ -12,3 +12,5 @@ mod shard;
 mod topic;
 pub mod transactional;
 pub mod transactions;
+
+pub use topic::Host;

@@ -1,31 +1,50 @@
 //! The internal topic of one kind of coordinator: which partition holds a group or transactional id, and which partitions this broker leads.
 
-use crate::coordinator::runtime::Coordinators;
+use crate::coordinator::runtime::{Coordinators, Linger, Maker};
 use crate::quorum::observer::Published;
 use crate::replication::replicas::Replicas;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::machine::{Machine, Written};
+use ottla_base::record::compress::Compression;
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
 use ottla_decisions::group::hash;
 use ottla_decisions::metadata::{Changes, Image, World};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
 
-/// Builds the view of the cluster that a coordinator gets with each command.
-pub fn world(
-    published: Arc<Published>,
-    config: impl Fn() -> Arc<BrokerConfig>,
-    clock: SharedClock,
-) -> impl Fn() -> World {
-    move || World {
-        now: clock.now(),
-        uptime: clock.uptime(),
-        // A coordinator takes topics that are missing in its image for deleted ones and drops their offsets. So the image must be at least as new as the one
-        // that made this broker the leader.
-        image: published.newest(),
-        config: config(),
+/// The parts of a broker that every kind of coordinator works with.
+#[derive(Clone)]
+pub struct Host {
+    pub node_id: NodeId,
+    pub replicas: Arc<Replicas>,
+    pub published: Arc<Published>,
+    /// Returns the current configuration.
+    pub config: Arc<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
+    pub clock: SharedClock,
+}
+
+impl Host {
+    /// Builds the view of the cluster that a coordinator gets with each command.
+    fn world(&self) -> World {
+        World {
+            now: self.clock.now(),
+            uptime: self.clock.uptime(),
+            // A coordinator takes topics that are missing in its image for deleted ones and drops their offsets. So the image must be at least as new as the one
+            // that made this broker the leader.
+            image: self.published.newest(),
+            config: (self.config)(),
+        }
     }
+}
+
+/// The settings in which the kinds of coordinators differ. `Maker` explains them.
+pub struct Tuning {
+    pub compression: Compression,
+    pub linger: Linger,
+    pub patience: Duration,
+    pub errands: usize,
 }
 
 /// An internal topic and the coordinators of its partitions.
@@ -40,17 +59,25 @@ pub struct Topic<M: Machine> {
 }
 
 impl<M: Machine<Record: Written>> Topic<M> {
-    pub fn new(
-        name: &'static str,
-        node_id: NodeId,
-        replicas: Arc<Replicas>,
-        coordinators: Arc<Coordinators<M>>,
-    ) -> Topic<M> {
+    /// Runs a state machine from `machine` for each partition of the topic `name` that this broker comes to lead.
+    pub fn new(name: &'static str, machine: fn() -> M, host: &Host, tuning: Tuning) -> Topic<M>
+    where
+        M: Machine<World = World>,
+    {
+        let of_world = host.clone();
+        let maker = Maker {
+            machine: Box::new(machine),
+            world: Box::new(move || of_world.world()),
+            compression: tuning.compression,
+            linger: tuning.linger,
+            patience: tuning.patience,
+            errands: tuning.errands,
+        };
         Topic {
             name,
-            node_id,
-            replicas,
-            coordinators,
+            node_id: host.node_id,
+            replicas: host.replicas.clone(),
+            coordinators: Coordinators::new(maker, host.clock.clone()),
             partitions: AtomicI32::new(0),
         }
     }

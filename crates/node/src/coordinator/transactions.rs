@@ -1,12 +1,9 @@
 //! The transaction coordinators on this broker: finds the one for a transactional id, and adds partitions to transactions.
 
-use crate::coordinator::runtime::{Coordinators, Linger, Maker};
-use crate::coordinator::topic::{Topic, world};
-use crate::quorum::observer::Published;
-use crate::replication::replicas::Replicas;
+use crate::coordinator::runtime::Linger;
+use crate::coordinator::topic::{Host, Topic, Tuning};
 use compact_str::CompactString;
-use ottla_base::clock::{SharedClock, milliseconds};
-use ottla_base::config::BrokerConfig;
+use ottla_base::clock::milliseconds;
 use ottla_base::record::compress::Compression;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
@@ -32,24 +29,16 @@ pub struct TransactionCoordinators {
 
 impl TransactionCoordinators {
     /// Must be called within a tokio runtime.
-    pub fn new(
-        node_id: NodeId,
-        replicas: Arc<Replicas>,
-        published: Arc<Published>,
-        config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
-        clock: SharedClock,
-    ) -> TransactionCoordinators {
-        let patience = config().request_timeout_ms();
-        let maker = Maker {
-            machine: Box::new(Transactions::new),
-            world: Box::new(world(published, config, clock.clone())),
+    pub fn new(host: &Host) -> TransactionCoordinators {
+        let patience = (host.config)().request_timeout_ms();
+        let tuning = Tuning {
             compression: Compression::NONE,
             linger: Linger::WhileBusy,
             patience: milliseconds(patience),
             errands: ERRANDS,
         };
         TransactionCoordinators {
-            topic: Topic::new(TOPIC, node_id, replicas, Coordinators::new(maker, clock)),
+            topic: Topic::new(TOPIC, Transactions::new, host, tuning),
             holds_back: AtomicBool::new(false),
         }
     }

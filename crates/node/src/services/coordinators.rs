@@ -1,5 +1,6 @@
 //! The group and transaction coordinators of this broker, as requests use them.
 
+use crate::coordinator::Host;
 use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::marker_writer::MarkerWriter;
@@ -38,20 +39,22 @@ impl Coordination {
         channel: Arc<dyn ControllerChannel>,
         clock: &SharedClock,
     ) -> Coordination {
-        let (node_id, published, config) = (metadata.node_id, &metadata.published, || metadata.config_source());
-        let groups = GroupCoordinators::new(node_id, replicas.clone(), published.clone(), config(), clock.clone());
-        let transactions =
-            TransactionCoordinators::new(node_id, replicas.clone(), published.clone(), config(), clock.clone());
-        let (groups, transactions) = (Arc::new(groups), Arc::new(transactions));
-        let markers = MarkerWriter {
+        let host = Host {
+            node_id: metadata.node_id,
             replicas: replicas.clone(),
-            groups: groups.clone(),
-            published: published.clone(),
-            config: Box::new(config()),
+            published: metadata.published.clone(),
+            config: Arc::new(metadata.config_source()),
             clock: clock.clone(),
         };
+        let groups = Arc::new(GroupCoordinators::new(&host));
+        let transactions = Arc::new(TransactionCoordinators::new(&host));
+        let (published, config) = (host.published.clone(), metadata.config_source());
+        let markers = MarkerWriter {
+            host,
+            groups: groups.clone(),
+        };
         Coordination {
-            enlisting: Enlisting::new(node_id, published.clone(), config(), transactions.clone()),
+            enlisting: Enlisting::new(metadata.node_id, published, config, transactions.clone()),
             groups,
             transactions,
             markers: Arc::new(markers),
