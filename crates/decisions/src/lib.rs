@@ -9,3 +9,4 @@ pub mod metadata;
 pub mod quota;
 pub mod raft;
 pub mod transaction;
+mod turn;

@@ -1,7 +1,7 @@
 //! Computes the size of records. A change that does not fit into one batch must be refused before the state changes.
 
 use crate::group::records::Record;
-use crate::group::turn::Turn;
+use crate::metadata::World;
 use ottla_base::machine::Written;
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
@@ -58,8 +58,8 @@ fn unsigned_varint(value: usize) -> usize {
 }
 
 /// Maximum number of bytes that the records of one command may take.
-pub fn most(turn: &Turn<'_>) -> usize {
-    turn.world.largest_batch(TOPIC).saturating_sub(HEADER)
+pub fn most(world: &World) -> usize {
+    world.largest_batch(TOPIC).saturating_sub(HEADER)
 }
 
 #[cfg(test)]

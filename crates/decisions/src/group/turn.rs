@@ -1,46 +1,21 @@
 //! Input and output of one command or timer of the group coordinator.
 
 use crate::group::records::Record;
-use crate::group::{Groups, Reply, Timer, size};
+use crate::group::{Groups, size};
 use crate::metadata::World;
-use ottla_base::machine::{Decision, Ticket};
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_base::types::ErrorCode;
 
 /// The state of the cluster, and the decision that is being made.
-pub struct Turn<'a> {
-    pub world: &'a World,
-    pub decision: Decision<Groups>,
-    /// Bytes that this command may still write. All its records must fit into one batch.
-    room: usize,
-}
+pub type Turn<'a> = crate::turn::Turn<'a, Groups>;
 
 impl<'a> Turn<'a> {
     pub fn new(world: &'a World) -> Turn<'a> {
-        let mut turn = Turn {
-            world,
-            decision: Decision::none(),
-            room: 0,
-        };
-        turn.room = size::most(&turn);
-        turn
-    }
-
-    pub fn now(&self) -> Timestamp {
-        self.world.now
+        Turn::with_room(world, size::most(world))
     }
 
     /// Number of bytes that may still be written.
     pub fn room(&self) -> usize {
         self.room
-    }
-
-    /// Value of an integer key in the broker's configuration.
-    pub fn int(&self, key: &str) -> i32 {
-        self.world.config.values().int(key)
-    }
-
-    pub fn reply(&mut self, ticket: Ticket, reply: Reply) {
-        self.decision.replies.push((ticket, reply));
     }
 
     /// Adds a record. The caller has checked that it fits, unless it is small.
@@ -68,14 +43,5 @@ impl<'a> Turn<'a> {
         self.decision.records.truncate(before);
         self.room = room;
         Err(ErrorCode::UnknownServerError)
-    }
-
-    pub fn set_timer(&mut self, timer: Timer, after_ms: i32) {
-        let at = self.world.uptime + i64::from(after_ms.max(0));
-        self.decision.timers.push((timer, Some(at)));
-    }
-
-    pub fn stop_timer(&mut self, timer: Timer) {
-        self.decision.timers.push((timer, None));
     }
 }

@@ -125,7 +125,7 @@ impl Transactions {
             );
             // The topic may allow larger batches by then. Consumers with read_committed cannot get past this transaction until the abort succeeds.
             let again = turn.int("transaction.abort.timed.out.transaction.cleanup.interval.ms");
-            turn.set_timer(Timer::Timeout(id.clone()), again.into());
+            turn.set_timer(Timer::Timeout(id.clone()), again);
         }
     }
 }

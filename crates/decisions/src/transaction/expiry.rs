@@ -11,7 +11,7 @@ const MOST_AT_ONCE: usize = 5_000;
 impl Transactions {
     pub(in crate::transaction) fn watch_unused(&self, turn: &mut Turn<'_>) {
         let interval = turn.int("transaction.remove.expired.transaction.cleanup.interval.ms");
-        turn.set_timer(Timer::Expiry(CompactString::default()), interval.max(1).into());
+        turn.set_timer(Timer::Expiry(CompactString::default()), interval.max(1));
     }
 
     /// Removes unused transactional ids in several steps, so that other requests to this coordinator do not have to wait until all ids are checked.

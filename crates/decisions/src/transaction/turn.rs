@@ -3,10 +3,9 @@
 use crate::metadata::{World, feature};
 use crate::transaction::records::Record;
 use crate::transaction::transaction::Transaction;
-use crate::transaction::{OWN_EPOCHS, Reply, Timer, Transactions};
+use crate::transaction::{OWN_EPOCHS, Transactions};
 use compact_str::CompactString;
-use ottla_base::machine::{Decision, Ticket};
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_base::types::ErrorCode;
 
 const TOPIC: &str = "__transaction_state";
 /// Upper bound for the size of a batch header and a record without the texts and partitions in it.
@@ -15,38 +14,16 @@ const FRAME: usize = 256;
 const LONGEST_ID: usize = i16::MAX as usize;
 
 /// The state of the cluster, and the decision that is being made.
-pub struct Turn<'a> {
-    pub world: &'a World,
-    pub decision: Decision<Transactions>,
-    /// Bytes that this command may still write. All its records must fit into one batch.
-    room: usize,
-}
+pub type Turn<'a> = crate::turn::Turn<'a, Transactions>;
 
 impl<'a> Turn<'a> {
     pub fn new(world: &'a World) -> Turn<'a> {
-        Turn {
-            world,
-            decision: Decision::none(),
-            room: world.largest_batch(TOPIC),
-        }
-    }
-
-    pub fn now(&self) -> Timestamp {
-        self.world.now
+        Turn::with_room(world, world.largest_batch(TOPIC))
     }
 
     /// The cluster's `transaction.version`, for steps that no client has requested.
     pub fn version(&self) -> i16 {
         self.world.image.feature(feature::TRANSACTION_VERSION)
-    }
-
-    /// Value of an integer key in the broker's configuration.
-    pub fn int(&self, key: &str) -> i32 {
-        self.world.config.values().int(key)
-    }
-
-    pub fn reply(&mut self, ticket: Ticket, reply: Reply) {
-        self.decision.replies.push((ticket, reply));
     }
 
     /// Writes a transaction's new state. Returns an error if it does not fit into the batch.
@@ -79,14 +56,5 @@ impl<'a> Turn<'a> {
         let left = left.filter(|_| id.len() <= LONGEST_ID);
         self.room = left.ok_or(ErrorCode::UnknownServerError)?;
         Ok(())
-    }
-
-    pub fn set_timer(&mut self, timer: Timer, after_ms: i64) {
-        let at = self.world.uptime + after_ms.max(0);
-        self.decision.timers.push((timer, Some(at)));
-    }
-
-    pub fn stop_timer(&mut self, timer: Timer) {
-        self.decision.timers.push((timer, None));
     }
 }

@@ -1,0 +1,50 @@
+//! Input and output of one command or timer of a coordinator. Each kind of coordinator adds how it writes its records.
+
+use crate::metadata::World;
+use ottla_base::machine::{Decision, Machine, Ticket};
+use ottla_base::types::Timestamp;
+
+/// The state of the cluster, and the decision that is being made.
+pub struct Turn<'a, M: Machine> {
+    pub world: &'a World,
+    pub decision: Decision<M>,
+    /// Bytes that this command may still write. All its records must fit into one batch.
+    pub room: usize,
+}
+
+impl<'a, M: Machine> Turn<'a, M> {
+    /// Begins a decision that may write `room` bytes.
+    pub fn with_room(world: &'a World, room: usize) -> Self {
+        Turn {
+            world,
+            decision: Decision::none(),
+            room,
+        }
+    }
+
+    /// The date, for timestamps.
+    pub fn now(&self) -> Timestamp {
+        self.world.now
+    }
+
+    /// Value of an integer key in the broker's configuration.
+    pub fn int(&self, key: &str) -> i32 {
+        self.world.config.values().int(key)
+    }
+
+    /// Adds the reply to the command with this ticket.
+    pub fn reply(&mut self, ticket: Ticket, reply: M::Reply) {
+        self.decision.replies.push((ticket, reply));
+    }
+
+    /// Sets a timer, or moves it to a new time.
+    pub fn set_timer(&mut self, timer: M::Timer, after_ms: impl Into<i64>) {
+        let at = self.world.uptime + after_ms.into().max(0);
+        self.decision.timers.push((timer, Some(at)));
+    }
+
+    /// Stops a timer if it is set.
+    pub fn stop_timer(&mut self, timer: M::Timer) {
+        self.decision.timers.push((timer, None));
+    }
+}
