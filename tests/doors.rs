@@ -19,6 +19,7 @@ const OPEN: &[&str] = &[
     "config",
     "record",
     "json",
+    "percent",
     "java_regex",
     "machine",
     "tls",

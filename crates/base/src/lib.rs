@@ -15,6 +15,7 @@ pub mod json;
 pub mod kerberos;
 pub mod locks;
 pub mod machine;
+pub mod percent;
 pub mod protocol;
 pub mod record;
 pub mod system;

@@ -68,26 +68,6 @@ fn login(text: &str) -> Option<(String, String)> {
     Some((name.to_owned(), password.to_owned()))
 }
 
-/// Decodes a part of a path, where `%40` stands for `@`. Returns `None` if the result is not valid UTF-8.
-pub fn unescaped(text: &str) -> Option<String> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        bytes.push(u8::from_str_radix(piece.get(..2)?, 16).ok()?);
-        bytes.extend(piece.get(2..)?.bytes());
-    }
-    String::from_utf8(bytes).ok()
-}
-
-/// Encodes a text for a path, so that `unescaped` can decode it.
-pub fn escaped(text: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -134,20 +114,5 @@ mod tests {
         for text in ["", "Basic", "Basic YQ==", "Basic /w==", "Basic %", "Bearer YTpi"] {
             assert_eq!(login(text), None, "{text}");
         }
-    }
-
-    #[test]
-    fn percent_encoded_names_are_decoded_and_encoded() {
-        for (text, name) in [
-            ("alice", Some("alice")),
-            ("a%40b+c%C3%BC", Some("a@b+c\u{fc}")),
-            ("%4", None),
-            ("%zz", None),
-            ("%\u{fc}", None),
-            ("%ff", None),
-        ] {
-            assert_eq!(unescaped(text).as_deref(), name, "{text}");
-        }
-        assert_eq!(escaped("a@b+c/\u{fc}"), "a%40b%2Bc%2F%C3%BC");
     }
 }

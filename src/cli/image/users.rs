@@ -1,10 +1,10 @@
 //! The part of Redpanda's admin API that manages users. The brokers store them as SCRAM credentials.
 
-use crate::cli::image::http;
 use crate::cli::image::http::Question;
 use crate::tools::scram_users;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
+use ottla_base::percent;
 use ottla_remote::client::Client;
 use ottla_remote::client::failure::Failure;
 
@@ -26,7 +26,7 @@ pub enum Wish {
 pub fn read(question: &Question<'_>) -> Option<Result<Wish, String>> {
     let name = question.path.strip_prefix(PATH)?;
     let name = match name.strip_prefix('/') {
-        Some(name) => Some(http::unescaped(name)),
+        Some(name) => Some(percent::decode_strictly(name)),
         None if name.is_empty() => None,
         None => return None,
     };

@@ -1,5 +1,6 @@
 //! A small HTTP server for monitoring: one GET request per connection.
 
+use ottla_base::percent::decode_leniently;
 use ottla_base::system;
 use ottla_base::system::{TcpListener, TcpStream};
 use std::io;
@@ -242,8 +243,10 @@ fn parse(head: &[u8]) -> Parsed {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     Parsed::Request(Request {
-        path: unescaped(path),
-        query: pairs.map(|(name, value)| (unescaped(name), unescaped(value))).collect(),
+        path: decode_leniently(path),
+        query: pairs
+            .map(|(name, value)| (decode_leniently(name), decode_leniently(value)))
+            .collect(),
         is_head: method == "HEAD",
         host_name,
     })
@@ -258,23 +261,6 @@ fn host_name(host: &str) -> Option<String> {
     let address = name.trim_matches(['[', ']']);
     let is_near = name.eq_ignore_ascii_case("localhost") || address.parse::<IpAddr>().is_ok();
     (!is_near).then(|| name.trim_end_matches('.').to_lowercase())
-}
-
-/// Decodes `%20` and `+` in a URL. Invalid UTF-8 is replaced.
-fn unescaped(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, after @ ..] = rest {
-        let digits = after.split_at_checked(2).filter(|_| *first == b'%');
-        let escaped = digits.and_then(|(digits, after)| {
-            let digits = std::str::from_utf8(digits).ok()?;
-            Some((u8::from_str_radix(digits, 16).ok()?, after))
-        });
-        let (byte, after) = escaped.unwrap_or((if *first == b'+' { b' ' } else { *first }, after));
-        bytes.push(byte);
-        rest = after;
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]

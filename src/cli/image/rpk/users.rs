@@ -1,6 +1,5 @@
 //! `rpk security user`: manages the cluster's users through the admin API.
 
-use crate::cli::image::http;
 use crate::cli::image::rpk::administration::Administration;
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::{FILE, table};
@@ -8,6 +7,7 @@ use crate::containers::redpanda::Keys;
 use crate::tools::ended::Ended;
 use crate::tools::say;
 use ottla_base::json::Json;
+use ottla_base::percent;
 use std::fs;
 
 pub const FLAGS: &[&str] = &["p:new-password=", "mechanism="];
@@ -69,7 +69,7 @@ async fn list(administration: &Administration) -> Result<(), Ended> {
 }
 
 fn path_of(name: &str) -> String {
-    format!("{PATH}/{}", http::escaped(name))
+    format!("{PATH}/{}", percent::encode(name))
 }
 
 fn body(name: &str, flags: &Flags) -> Result<String, Ended> {
