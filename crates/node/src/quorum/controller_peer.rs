@@ -4,6 +4,7 @@ use ottla_base::config::voters::Address;
 use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_remote::peers::connection::Connection;
 use ottla_remote::peers::entrance::Entrance;
+use ottla_remote::peers::kept::Kept;
 use ottla_schema::Message;
 use ottla_schema::api_versions_response::ApiVersion;
 use std::io;
@@ -18,13 +19,18 @@ pub struct ControllerPeer {
     entrance: Entrance,
     client_id: String,
     patience: Duration,
-    open: Option<Open>,
+    open: Kept<Open>,
 }
 
 struct Open {
-    address: Address,
     connection: Connection,
     served: Arc<Vec<ApiVersion>>,
+}
+
+impl AsRef<Connection> for Open {
+    fn as_ref(&self) -> &Connection {
+        &self.connection
+    }
 }
 
 impl ControllerPeer {
@@ -34,18 +40,18 @@ impl ControllerPeer {
             entrance,
             client_id,
             patience,
-            open: None,
+            open: Kept::default(),
         }
     }
 
     /// Closes the connection. The next request opens a new one.
     pub fn close(&mut self) {
-        self.open = None;
+        self.open = Kept::default();
     }
 
     /// APIs and versions that the controller supports; `None` without a connection.
     pub fn served(&self) -> Option<Arc<Vec<ApiVersion>>> {
-        self.open.as_ref().map(|open| Arc::clone(&open.served))
+        self.open.get().map(|open| Arc::clone(&open.served))
     }
 
     pub async fn ask<A: Message>(
@@ -65,18 +71,13 @@ impl ControllerPeer {
         version: &Choice<'_>,
         request: &dyn AnyRequest,
     ) -> io::Result<AnyAnswer> {
-        // The connection is taken out during the request. If the request is cancelled, the connection is dropped, because it must not be used again.
-        let open = self
-            .open
-            .take()
-            .filter(|open| open.address == *address && !open.connection.is_stale());
-        let mut open = match open {
+        let mut open = match self.open.take(address) {
             Some(open) => open,
             None => self.connect(address).await?,
         };
         let version = version(&open.served)?;
         let answer = open.connection.ask(request, version, self.patience).await?;
-        self.open = Some(open);
+        self.open.put_back(address.clone(), open);
         Ok(answer)
     }
 
@@ -84,7 +85,6 @@ impl ControllerPeer {
         let mut connection = self.entrance.open(address, &self.client_id, self.patience).await?;
         let served = connection.versions(self.patience).await?.api_keys;
         Ok(Open {
-            address: address.clone(),
             connection,
             served: Arc::new(served),
         })

@@ -2,6 +2,7 @@
 
 use crate::peers::connection::Connection;
 use crate::peers::entrance::Entrance;
+use crate::peers::kept::Kept;
 use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
@@ -15,12 +16,12 @@ use std::io;
 pub struct RemoteBroker {
     pub id: NodeId,
     client_id: String,
-    open: Option<(Address, Box<Connection>)>,
+    open: Kept<Box<Connection>>,
 }
 
 impl RemoteBroker {
     pub fn new(id: NodeId, client_id: String) -> RemoteBroker {
-        let open = None;
+        let open = Kept::default();
         RemoteBroker { id, client_id, open }
     }
 
@@ -49,13 +50,8 @@ impl RemoteBroker {
             io::Error::new(io::ErrorKind::NotFound, format!("it has no listener {listener}"))
         })?;
         let patience = milliseconds(config.replica_socket_timeout_ms());
-        // Take the connection out. If this call is cancelled, the connection must not be used again.
-        let open = self
-            .open
-            .take()
-            .filter(|(known, open)| *known == address && !open.is_stale());
-        let mut connection = match open {
-            Some((_, connection)) => connection,
+        let mut connection = match self.open.take(&address) {
+            Some(connection) => connection,
             None => {
                 let patience = patience.min(milliseconds(config.socket_connection_setup_timeout_ms()));
                 let entrance = Entrance::to_brokers(config);
@@ -63,7 +59,7 @@ impl RemoteBroker {
             }
         };
         let answer = connection.ask(request, version, patience).await?;
-        self.open = Some((address, connection));
+        self.open.put_back(address, connection);
         Ok(answer)
     }
 

@@ -3,4 +3,5 @@
 pub mod broker;
 pub mod connection;
 pub mod entrance;
+pub mod kept;
 pub mod login;
