@@ -1,6 +1,7 @@
 //! Decides which task continues. Besides random switches it suspends tasks for long, as a busy machine does with threads. Many races only appear if
 //! another task finishes all of its work meanwhile.
 
+use ottla_base::system::seeded::SplitMix;
 use shuttle::current::TaskId;
 use shuttle::scheduler::{Schedule, Scheduler, Task};
 use std::collections::HashMap;
@@ -9,7 +10,7 @@ use std::collections::HashMap;
 pub struct Pace {
     seed: u64,
     has_begun: bool,
-    drawn: u64,
+    chance: SplitMix,
     /// The running task continues with a probability of `1 - 1/stays` at each step.
     stays: u64,
     step: u64,
@@ -27,7 +28,7 @@ impl Pace {
         Pace {
             seed,
             has_begun: false,
-            drawn: seed,
+            chance: SplitMix(seed),
             stays: 1 << (seed % 5),
             step: 0,
             asleep: HashMap::new(),
@@ -36,10 +37,7 @@ impl Pace {
 
     /// A random number below `limit` (SplitMix64).
     fn draw(&mut self, limit: u64) -> u64 {
-        self.drawn = self.drawn.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let number = (self.drawn ^ (self.drawn >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (number ^ (number >> 31)) % limit
+        self.chance.draw() % limit
     }
 }
 

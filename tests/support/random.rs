@@ -1,19 +1,17 @@
 //! Random numbers that are the same in every run.
 
+use ottla_base::system::seeded::SplitMix;
+
 /// A SplitMix64 generator.
-pub struct Random(u64);
+pub struct Random(SplitMix);
 
 impl Random {
     pub fn seeded(seed: u64) -> Random {
-        Random(seed)
+        Random(SplitMix(seed))
     }
 
     pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.draw()
     }
 
     pub fn below(&mut self, limit: usize) -> usize {

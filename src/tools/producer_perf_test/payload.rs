@@ -3,6 +3,7 @@
 use crate::tools::commands::Arguments;
 use crate::tools::ended::Ended;
 use crate::tools::say;
+use ottla_base::system::seeded::Chance;
 use regex::Regex;
 use std::path::Path;
 
@@ -18,6 +19,7 @@ pub enum Payload {
 
 impl Payload {
     pub fn new(arguments: &Arguments) -> Result<Payload, Ended> {
+        // The seed is the same in each run, so that runs can be compared.
         let chance = Chance(1);
         if let Some(file) = arguments.text("--payload-file") {
             let delimiter = arguments.text("--payload-delimiter").unwrap_or("\\n");
@@ -37,14 +39,14 @@ impl Payload {
         match self {
             Payload::Letters { bytes, chance } => {
                 for eight in bytes.chunks_mut(8) {
-                    for (letter, byte) in eight.iter_mut().zip(chance.next().to_le_bytes()) {
+                    for (letter, byte) in eight.iter_mut().zip(chance.draw().to_le_bytes()) {
                         *letter = b'A' + ((u16::from(byte) * 26) >> 8) as u8;
                     }
                 }
                 bytes
             }
             Payload::Lines { lines, chance } => {
-                let place = chance.next() % lines.len().max(1) as u64;
+                let place = chance.draw() % lines.len().max(1) as u64;
                 lines.get(place as usize).map_or(&[], |line| line.as_bytes())
             }
             Payload::Number(text) => {
@@ -69,16 +71,4 @@ fn read(file: &Path, delimiter: &str) -> Result<Vec<String>, Ended> {
     lines.pop_if(|last| last.is_empty());
     say(format_args!("Number of records read: {}", lines.len()));
     Ok(lines)
-}
-
-/// Pseudo-random numbers (xorshift). They are the same in each run, so that runs can be compared.
-pub struct Chance(u64);
-
-impl Chance {
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
-    }
 }

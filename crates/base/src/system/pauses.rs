@@ -2,6 +2,7 @@
 //! sleep before it takes a lock. So a race that needs a thread switch between two locks shows within minutes instead
 //! of months. Release builds contain no code for this.
 
+use crate::system::seeded::SplitMix;
 use std::cell::Cell;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,8 +44,5 @@ fn pause(seed: u64) {
 
 /// One step of the generator splitmix64.
 fn mix(number: u64) -> u64 {
-    let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
+    SplitMix(number).draw()
 }

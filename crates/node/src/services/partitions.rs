@@ -4,6 +4,7 @@ use crate::replication::hosting::Hosting;
 use crate::replication::replicas::Replicas;
 use crate::replication::session::Sessions;
 use ottla_base::clock::SharedClock;
+use ottla_base::system::seeded::SplitMix;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,9 +21,9 @@ pub struct Partitions {
 impl Partitions {
     /// A random id for a fetch session. If it is in use, the session cache takes the next free one.
     pub fn random_session_id(&self) -> i32 {
-        let mut bits = self.session_seed.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        let state = self.session_seed.fetch_add(SplitMix::STEP, Ordering::Relaxed);
+        // Another request may draw at the same time, so the state is advanced atomically and not by the generator.
+        let bits = SplitMix(state.wrapping_sub(SplitMix::STEP)).draw();
         ((bits >> 33) as i32).max(1)
     }
 }

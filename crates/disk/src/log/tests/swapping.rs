@@ -5,6 +5,7 @@ use crate::log::tests::folders::Broker;
 use crate::log::tests::world::{NOW, TOPIC_ID, World, batch, marker};
 use crate::log::{Choice, CleanError, How, LogSettings};
 use crate::storage::checkpoint;
+use ottla_base::system::seeded::Chance;
 use ottla_base::types::{Offset, PartitionId};
 use std::sync::Arc;
 
@@ -65,14 +66,9 @@ fn a_power_failure_between_the_file_renames_of_a_compaction_loses_no_records() {
         // Each step is flushed before the next one begins.
         let flushed = steps.by_ref().take(seed as usize % 3).flatten();
         flushed.for_each(|(from, to)| std::fs::rename(world.path(&from), world.path(&to)).unwrap());
-        let mut chance = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+        let mut chance = Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let mut survivors = steps.next().unwrap_or_default();
-        survivors.retain(|_| {
-            chance ^= chance << 13;
-            chance ^= chance >> 7;
-            chance ^= chance << 17;
-            chance % 2 == 0
-        });
+        survivors.retain(|_| chance.below(2) == 0);
         for (from, to) in &survivors {
             std::fs::rename(world.path(from), world.path(to)).unwrap();
         }

@@ -2,8 +2,8 @@
 
 use crate::group::consumer::assignor::{Assignor, Candidate, Group};
 use crate::group::consumer::member::Partitions;
-use crate::group::consumer::tests::random::Chance;
 use crate::group::sorted::SortedSet;
+use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -152,7 +152,7 @@ fn the_uniform_assignor_balances_members_with_different_subscriptions() {
 #[test]
 fn assignments_are_valid_and_stable_whatever_the_previous_assignment() {
     for seed in 0..300 {
-        let mut chance = Chance(seed);
+        let mut chance = SplitMix(seed);
         let topics: Vec<(u8, i32)> = (1..=chance.below(5) as u8 + 1)
             .map(|number| (number, chance.below(12) as i32))
             .collect();

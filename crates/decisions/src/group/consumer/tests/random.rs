@@ -4,22 +4,10 @@
 
 use crate::group::consumer::GroupState;
 use crate::group::consumer::testing::{House, beat};
+use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::Uuid;
 use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A small random generator. Each seed gives one test run.
-pub struct Chance(pub u64);
-
-impl Chance {
-    pub fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % limit as u64) as usize
-    }
-}
 
 #[derive(Clone, Default)]
 struct Reader {
@@ -37,7 +25,7 @@ struct Reader {
 
 struct Story {
     house: House,
-    chance: Chance,
+    chance: SplitMix,
     readers: BTreeMap<String, Reader>,
     away: Vec<Reader>,
     topics: Vec<(String, Uuid, i32)>,
@@ -46,7 +34,7 @@ struct Story {
 
 impl Story {
     fn new(seed: u64) -> Story {
-        let mut chance = Chance(seed);
+        let mut chance = SplitMix(seed);
         let interval = ["0", "1000", "5000"][chance.below(3)];
         let mut house = House::new(&[("group.consumer.assignment.interval.ms", interval)]);
         let mut topics = Vec::new();
