@@ -1,7 +1,9 @@
 //! The keys and signatures of SCRAM (RFC 5802). Only keys that are derived from a password are stored, never the password.
 
 use hmac::{Hmac, KeyInit, Mac};
+use ring::{digest, pbkdf2};
 use sha2::{Digest, Sha256, Sha512};
+use std::num::NonZeroU32;
 
 /// Minimum number of iterations, as in Kafka. With fewer, a password would be too easy to guess from its stored keys.
 pub const FEWEST_ITERATIONS: i32 = 4096;
@@ -65,13 +67,18 @@ impl Mechanism {
 
     /// `Hi` in RFC 5802: PBKDF2 with one block of output.
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: i32) -> Vec<u8> {
-        let mut last = self.hmac(password.as_bytes(), &[salt, &1u32.to_be_bytes()]);
-        let mut sum = last.clone();
-        for _ in 1..iterations {
-            last = self.hmac(password.as_bytes(), &[&last]);
-            sum.iter_mut().zip(&last).for_each(|(sum, byte)| *sum ^= byte);
-        }
-        sum
+        let (algorithm, length) = match self {
+            Mechanism::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, digest::SHA256_OUTPUT_LEN),
+            Mechanism::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, digest::SHA512_OUTPUT_LEN),
+        };
+        // The first iteration always runs.
+        let iterations = u32::try_from(iterations)
+            .ok()
+            .and_then(NonZeroU32::new)
+            .unwrap_or(NonZeroU32::MIN);
+        let mut salted = vec![0; length];
+        pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
+        salted
     }
 
     pub fn stored_key(self, salted_password: &[u8]) -> Vec<u8> {
