@@ -12,6 +12,7 @@ const OPEN: &[&str] = &[
     "types",
     "error_code",
     "clock",
+    "calendar",
     "locks",
     "blocking",
     "critical_task",

@@ -1,6 +1,6 @@
 //! Formats dates like Java's `SimpleDateFormat`, in UTC.
 
-use ottla_base::clock::civil;
+use ottla_base::calendar::{Date, DateTime};
 use ottla_base::types::Timestamp;
 use std::fmt::Write;
 
@@ -9,8 +9,8 @@ pub const LOG: &str = "yyyy-MM-dd HH:mm:ss,SSS";
 
 /// Formats a time. Returns `None` if the pattern contains a letter that is not supported.
 pub fn format(time: Timestamp, pattern: &str) -> Option<String> {
-    let (days, rest) = (time.div_euclid(86_400_000), time.rem_euclid(86_400_000));
-    let (year, month, day) = civil(days);
+    let time = DateTime::of(time);
+    let Date { year, month, day } = time.date;
     let mut out = String::new();
     let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -32,13 +32,13 @@ pub fn format(time: Timestamp, pattern: &str) -> Option<String> {
             'y' => year,
             'M' if width < 3 => month,
             'd' => day,
-            'H' => rest / 3_600_000,
-            'h' => (rest / 3_600_000 + 11) % 12 + 1,
-            'm' => rest / 60_000 % 60,
-            's' => rest / 1000 % 60,
-            'S' => rest % 1000,
+            'H' => time.hour,
+            'h' => (time.hour + 11) % 12 + 1,
+            'm' => time.minute,
+            's' => time.second,
+            'S' => time.millisecond,
             'a' => {
-                out.push_str(if rest < 43_200_000 { "AM" } else { "PM" });
+                out.push_str(if time.hour < 12 { "AM" } else { "PM" });
                 continue;
             }
             'z' => {

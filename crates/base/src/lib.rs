@@ -4,6 +4,7 @@
 #![warn(clippy::unwrap_used)]
 
 pub mod blocking;
+pub mod calendar;
 pub mod clock;
 pub mod config;
 pub mod critical_task;

@@ -1,5 +1,6 @@
 //! Reads dates and durations from the command line.
 
+use ottla_base::calendar::Date;
 use regex::Regex;
 
 const HOUR: i64 = 60 * 60 * 1000;
@@ -23,9 +24,11 @@ fn read_date(text: &str) -> Option<i64> {
             .map_or(Some(0), |digits| digits.as_str().parse::<i64>().ok())
     };
     let within = |group: usize, least: i64, most: i64| number(group).filter(|number| (least..=most).contains(number));
-    let year = within(1, 1, 9999)?;
-    let month = within(2, 1, 12)?;
-    let day = within(3, 1, days_of_month(year, month))?;
+    let date = Date {
+        year: within(1, 1, 9999)?,
+        month: within(2, 1, 12)?,
+        day: within(3, 1, 31)?,
+    };
     let time = within(4, 0, 23)? * HOUR + within(5, 0, 59)? * 60_000 + within(6, 0, 59)? * 1000 + within(7, 0, 999)?;
     let ahead = within(9, 0, 23)? * HOUR + within(10, 0, 59)? * 60_000;
     let ahead = if parts.get(8).is_some_and(|sign| sign.as_str() == "-") {
@@ -33,27 +36,7 @@ fn read_date(text: &str) -> Option<i64> {
     } else {
         ahead
     };
-    Some(days_since_1970(year, month, day) * 24 * HOUR + time - ahead)
-}
-
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-fn days_of_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 => 28 + i64::from(is_leap(year)),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let before = year - 1;
-    let years = before * 365 + before / 4 - before / 100 + before / 400;
-    let months: i64 = (1..month).map(|month| days_of_month(year, month)).sum();
-    // The first day of the year 1 was 719,162 days before 1970.
-    years + months + day - 1 - 719_162
+    date.exists().then(|| date.days_since_1970() * 24 * HOUR + time - ahead)
 }
 
 /// Reads a duration like `P1DT2H3M4.5S`. Returns milliseconds.

@@ -1,5 +1,6 @@
 //! Reads a certificate: subject, alternative names, extensions and validity.
 
+use crate::calendar::Date;
 use crate::tls::der::{BIT_STRING, Der, INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use crate::tls::name;
 use std::net::IpAddr;
@@ -143,7 +144,7 @@ fn seconds(tag: u8, text: &[u8]) -> Option<u64> {
     const WITH_CENTURY: u8 = 0x18;
     let digits = text.strip_suffix(b"Z")?;
     let mut pairs = digits.chunks_exact(2).map(|pair| match pair {
-        [tens @ b'0'..=b'9', ones @ b'0'..=b'9'] => Some(u64::from(tens - b'0') * 10 + u64::from(ones - b'0')),
+        [tens @ b'0'..=b'9', ones @ b'0'..=b'9'] => Some(i64::from(tens - b'0') * 10 + i64::from(ones - b'0')),
         _ => None,
     });
     let mut next = || pairs.next().flatten();
@@ -157,15 +158,8 @@ fn seconds(tag: u8, text: &[u8]) -> Option<u64> {
     if !(1970..).contains(&year) || !(1..=12).contains(&month) || day == 0 {
         return None;
     }
-    // Count years from March, so that the leap day is the last day of the year.
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let leap_days = year / 4 - year / 100 + year / 400;
-    let days = (year * 365 + leap_days + (month * 153 + 2) / 5 + day - 1).checked_sub(719_468)?;
-    Some(((days * 24 + hour) * 60 + minute) * 60 + second)
+    let days = Date { year, month, day }.days_since_1970();
+    u64::try_from(((days * 24 + hour) * 60 + minute) * 60 + second).ok()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Dates in the formats of Java and Kafka, for the comment in properties files and for log lines.
 
-use ottla_base::clock::civil;
+use ottla_base::calendar::{Date, DateTime};
 use ottla_base::types::Timestamp;
 
 const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
@@ -10,28 +10,34 @@ const MONTHS: [&str; 12] = [
 
 /// `Sat Nov 21 18:19:37 UTC 2026`
 pub fn java_date(now: Timestamp) -> String {
-    let seconds = now.div_euclid(1000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil(days);
+    let DateTime {
+        date,
+        hour,
+        minute,
+        second,
+        ..
+    } = DateTime::of(now);
+    let (Date { year, month, day }, days) = (date, date.days_since_1970());
     let name =
         |names: &[&'static str], index: i64| usize::try_from(index).ok().and_then(|index| names.get(index).copied());
     format!(
-        "{} {} {day:02} {:02}:{:02}:{:02} UTC {year}",
+        "{} {} {day:02} {hour:02}:{minute:02}:{second:02} UTC {year}",
         name(&DAYS, days.rem_euclid(7)).unwrap_or_default(),
         name(&MONTHS, month - 1).unwrap_or_default(),
-        second / 3600,
-        second / 60 % 60,
-        second % 60
     )
 }
 
 /// `2026-11-21 18:19:37,123`, as in Kafka's log.
 pub fn log_date(now: Timestamp) -> String {
-    let (seconds, milliseconds) = (now.div_euclid(1000), now.rem_euclid(1000));
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil(days);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{milliseconds:03}")
+    let DateTime {
+        date,
+        hour,
+        minute,
+        second,
+        millisecond,
+    } = DateTime::of(now);
+    let Date { year, month, day } = date;
+    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{millisecond:03}")
 }
 
 #[cfg(test)]

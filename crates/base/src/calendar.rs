@@ -1,0 +1,99 @@
+//! Converts between timestamps and dates of the Gregorian calendar, in UTC.
+
+use crate::types::Timestamp;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// A day of the calendar. Months and days are counted from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Date {
+    pub year: i64,
+    pub month: i64,
+    pub day: i64,
+}
+
+impl Date {
+    /// The date of a day counted from 1970. Years are counted from March here, so that the leap day comes last.
+    pub fn of_day(days: i64) -> Date {
+        let shifted = days + 719_468;
+        let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+        let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+        let from_march = (5 * day_of_year + 2) / 153;
+        let day = day_of_year - (153 * from_march + 2) / 5 + 1;
+        let month = if from_march < 10 {
+            from_march + 3
+        } else {
+            from_march - 9
+        };
+        Date {
+            year: era * 400 + year_of_era + i64::from(month <= 2),
+            month,
+            day,
+        }
+    }
+
+    /// The inverse of `of_day`. Days beyond the end of the month continue in the next one.
+    pub fn days_since_1970(self) -> i64 {
+        let (year, from_march) = if self.month > 2 {
+            (self.year, self.month - 3)
+        } else {
+            (self.year - 1, self.month + 9)
+        };
+        let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+        year * 365 + leap_days + (from_march * 153 + 2) / 5 + self.day - 1 - 719_468
+    }
+
+    /// Whether the calendar has this day. For example, February 29 exists only in leap years.
+    pub fn exists(self) -> bool {
+        Date::of_day(self.days_since_1970()) == self
+    }
+}
+
+/// A timestamp as a date and a time of day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DateTime {
+    pub date: Date,
+    pub hour: i64,
+    pub minute: i64,
+    pub second: i64,
+    pub millisecond: i64,
+}
+
+impl DateTime {
+    /// Splits a timestamp, which may be before 1970.
+    pub fn of(time: Timestamp) -> DateTime {
+        let rest = time.rem_euclid(DAY_MS);
+        DateTime {
+            date: Date::of_day(time.div_euclid(DAY_MS)),
+            hour: rest / 3_600_000,
+            minute: rest / 60_000 % 60,
+            second: rest / 1000 % 60,
+            millisecond: rest % 1000,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn days_and_dates_convert_in_both_directions() {
+        for days in -720_000..200_000 {
+            assert_eq!(Date::of_day(days).days_since_1970(), days);
+        }
+        for (year, exists) in [(2023, false), (2024, true), (2000, true), (2100, false)] {
+            assert_eq!(
+                Date {
+                    year,
+                    month: 2,
+                    day: 29
+                }
+                .exists(),
+                exists,
+                "{year}"
+            );
+        }
+    }
+}
