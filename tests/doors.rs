@@ -107,7 +107,7 @@ const DOORS: &[(&str, &[&str])] = &[
     ("turn", &["metadata"]),
     ("auth", &["metadata"]),
     ("quota", &["metadata"]),
-    ("metadata", &[]),
+    ("metadata", &["protocol"]),
     ("raft", &[]),
     ("storage", &[]),
     ("protocol", &[]),

@@ -4,6 +4,17 @@
 
 use crate::config::BrokerConfig;
 
+/// The names of Kafka's features.
+pub mod names {
+    pub const METADATA_VERSION: &str = "metadata.version";
+    pub const KRAFT_VERSION: &str = "kraft.version";
+    pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
+    pub const GROUP_VERSION: &str = "group.version";
+    pub const SHARE_VERSION: &str = "share.version";
+    pub const STREAMS_VERSION: &str = "streams.version";
+    pub const TRANSACTION_VERSION: &str = "transaction.version";
+}
+
 /// A feature with the range of supported levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
@@ -16,13 +27,14 @@ pub struct Feature {
 #[derive(Clone, Debug)]
 pub struct Features(Vec<Feature>);
 
-const METADATA_VERSION: Feature = Feature {
-    name: "metadata.version",
+/// The stable levels of `metadata.version` that this release supports.
+pub const METADATA_VERSION: Feature = Feature {
+    name: names::METADATA_VERSION,
     lowest: 7,
     highest: 30,
 };
 /// The next level in Kafka. Its records may still change before the release.
-const UNSTABLE_METADATA_VERSION: i16 = 31;
+pub const UNSTABLE_METADATA_VERSION: i16 = 31;
 
 impl Features {
     pub fn new(config: &BrokerConfig) -> Features {
@@ -37,22 +49,22 @@ impl Features {
                 ..METADATA_VERSION
             },
             Feature {
-                name: "group.version",
+                name: names::GROUP_VERSION,
                 lowest: 0,
                 highest: 1,
             },
             Feature {
-                name: "kraft.version",
+                name: names::KRAFT_VERSION,
                 lowest: 0,
                 highest: 1,
             },
             Feature {
-                name: "eligible.leader.replicas.version",
+                name: names::ELIGIBLE_LEADER_REPLICAS,
                 lowest: 0,
                 highest: 1,
             },
             Feature {
-                name: "transaction.version",
+                name: names::TRANSACTION_VERSION,
                 lowest: 0,
                 highest: 2,
             },

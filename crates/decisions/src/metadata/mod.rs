@@ -29,16 +29,7 @@ pub use release::MetadataVersion;
 pub use replay::{Replay, ReplayError};
 pub use world::World;
 
-/// Names of the features that a cluster can finalize.
-pub mod feature {
-    pub const METADATA_VERSION: &str = "metadata.version";
-    pub const KRAFT_VERSION: &str = "kraft.version";
-    pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
-    pub const GROUP_VERSION: &str = "group.version";
-    pub const SHARE_VERSION: &str = "share.version";
-    pub const STREAMS_VERSION: &str = "streams.version";
-    pub const TRANSACTION_VERSION: &str = "transaction.version";
-}
+pub use ottla_base::protocol::features::names as feature;
 
 /// Reserved directory ids, as in Kafka's `DirectoryId`.
 pub mod directory {

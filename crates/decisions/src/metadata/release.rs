@@ -1,5 +1,6 @@
 //! `metadata.version` decides which records, fields and protocol versions a cluster may use.
 
+use ottla_base::protocol::features::{METADATA_VERSION, UNSTABLE_METADATA_VERSION};
 use std::fmt;
 
 /// A level of the feature `metadata.version`.
@@ -8,9 +9,9 @@ pub struct MetadataVersion(pub i16);
 
 impl MetadataVersion {
     /// The lowest level that Kafka 4 supports (3.3-IV3).
-    pub const MINIMUM: MetadataVersion = MetadataVersion(7);
-    pub const LATEST: MetadataVersion = MetadataVersion(30);
-    pub const LATEST_UNSTABLE: MetadataVersion = MetadataVersion(31);
+    pub const MINIMUM: MetadataVersion = MetadataVersion(METADATA_VERSION.lowest);
+    pub const LATEST: MetadataVersion = MetadataVersion(METADATA_VERSION.highest);
+    pub const LATEST_UNSTABLE: MetadataVersion = MetadataVersion(UNSTABLE_METADATA_VERSION);
 
     pub fn scram(self) -> bool {
         self.0 >= 11

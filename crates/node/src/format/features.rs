@@ -60,27 +60,27 @@ pub static FEATURES: [Feature; 6] = [
         needs: None,
     },
     Feature {
-        name: "transaction.version",
+        name: feature::TRANSACTION_VERSION,
         comes_with: &[MetadataVersion(24), MetadataVersion(24)],
         needs: None,
     },
     Feature {
-        name: "group.version",
+        name: feature::GROUP_VERSION,
         comes_with: &[MetadataVersion(22)],
         needs: None,
     },
     Feature {
-        name: "eligible.leader.replicas.version",
+        name: feature::ELIGIBLE_LEADER_REPLICAS,
         comes_with: &[MetadataVersion(26)],
         needs: Some(MetadataVersion(23)),
     },
     Feature {
-        name: "share.version",
+        name: feature::SHARE_VERSION,
         comes_with: &[MetadataVersion(28)],
         needs: None,
     },
     Feature {
-        name: "streams.version",
+        name: feature::STREAMS_VERSION,
         comes_with: &[MetadataVersion(29)],
         needs: None,
     },
