@@ -3,6 +3,7 @@
 //! This takes a minute and needs Java, so it runs only on request: `KAFKA=compat/kafka cargo test --test program observer:: -- --test-threads 1`.
 //! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
+use crate::remote_log::first_high_watermark;
 use ottla_base::clock::SystemClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
@@ -274,7 +275,7 @@ async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
     println!("from the log, then live");
     let often = [("metadata.log.max.record.bytes.between.snapshots", "2000")];
     let following = Following::start(&a, &cluster_id, &often);
-    let first = within(following.handle().first_high_watermark()).await.unwrap();
+    let first = within(first_high_watermark(&following.handle())).await.unwrap();
     assert!(within(following.published.wait_for(first - 1)).await);
     assert!(following.published.image().broker(1).is_some());
     assert_eq!(following.handle().kraft_version(), 1);
@@ -315,7 +316,7 @@ async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
     println!("from a snapshot, in small parts");
     let small = [("controller.quorum.fetch.snapshot.max.bytes", "512")];
     let second = Following::start(&b, &cluster_id, &small);
-    let first = within(second.handle().first_high_watermark()).await.unwrap();
+    let first = within(first_high_watermark(&second.handle())).await.unwrap();
     assert!(within(second.published.wait_for(first - 1)).await);
     second.sees_topic("topic-39").await;
     assert_eq!(snapshots(&b).len(), 1, "what Kafka gave");
@@ -326,7 +327,7 @@ async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
     let before = following.published.image();
     following.log.stop().await.unwrap();
     let following = Following::start(&a, &cluster_id, &often);
-    let first = within(following.handle().first_high_watermark()).await.unwrap();
+    let first = within(first_high_watermark(&following.handle())).await.unwrap();
     assert!(within(following.published.wait_for(first - 1)).await);
     assert!(same(&before, &following.published.image()));
     create(&["between".into()]).await;
@@ -390,7 +391,7 @@ async fn a_broker_follows_the_new_leader_after_a_controller_failover() {
     let servers = format!("127.0.0.1:{},127.0.0.1:{}", PORT + 5, PORT + 4);
     let known = [("controller.quorum.bootstrap.servers", servers.as_str())];
     let following = Following::start(&kafka.folder("a"), &cluster_id, &known);
-    within(following.handle().first_high_watermark()).await.unwrap();
+    within(first_high_watermark(&following.handle())).await.unwrap();
     let mut leader = following.handle().leader();
     for number in 0..2 {
         let before = leader.borrow().clone().unwrap();

@@ -148,6 +148,13 @@ fn fetched(says: &Says, request: &FetchRequest) -> FetchResponse {
     }
 }
 
+/// Waits for the first high watermark that a leader reports. `None` if the log closes before.
+pub async fn first_high_watermark(log: &impl MetadataLog) -> Option<i64> {
+    let mut told = log.first_end();
+    let known = told.wait_for(Option::is_some).await;
+    known.ok().and_then(|offset| *offset)
+}
+
 struct Folder(PathBuf);
 
 impl Folder {
@@ -209,7 +216,7 @@ async fn uncommitted_metadata_records_are_hidden_and_may_be_replaced_by_a_new_le
     one.change(|says| says.batches = vec![batch(0, 1), batch(1, 1), batch(2, 1)]);
     one.change(|says| says.high_watermark = 1);
     committed(&log, 1).await;
-    assert_eq!(log.handle().first_high_watermark().await, Some(1));
+    assert_eq!(first_high_watermark(&log.handle()).await, Some(1));
     assert_eq!(readable(&log), [(0, 1)]);
     two.change(|says| says.batches = vec![batch(0, 1), batch(1, 1), batch(2, 2)]);
     // The second controller never had the first one's record at offset 2.

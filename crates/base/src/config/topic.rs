@@ -117,16 +117,6 @@ impl TopicConfig {
             remote_storage: values.boolean("remote.storage.enable"),
         }
     }
-
-    /// Maximum age of the active segment. In compacted topics it is limited by `max.compaction.lag.ms`, because the
-    /// active segment is never compacted.
-    pub fn max_segment_ms(&self) -> i64 {
-        if self.compact && self.max_compaction_lag_ms > 0 {
-            self.segment_ms.min(self.max_compaction_lag_ms)
-        } else {
-            self.segment_ms
-        }
-    }
 }
 
 fn compression(values: &Values) -> Compression {
@@ -331,7 +321,12 @@ mod tests {
         ]);
         let topic = TopicConfig::new(&broker(&[("compression.zstd.level", "4")]), &own);
         assert_eq!(
-            (topic.segment_bytes, topic.compact, topic.delete, topic.max_segment_ms()),
+            (
+                topic.segment_bytes,
+                topic.compact,
+                topic.delete,
+                topic.max_compaction_lag_ms
+            ),
             (100, true, false, 5)
         );
         assert_eq!(topic.compression, Compression::Zstd { level: 9 });

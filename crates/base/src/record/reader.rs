@@ -1,6 +1,6 @@
 //! Reads the records in a batch, either completely or only the fields that validation needs.
 
-use crate::record::varint::{Source, Stream, put_nullable, put_varint, put_varlong};
+use crate::record::varint::{Source, Stream};
 use crate::types::{Offset, Timestamp};
 use std::fmt;
 use std::io::BufRead;
@@ -47,22 +47,6 @@ impl<'a> Record<'a> {
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
         let mut rest = self.header_bytes;
         (0..self.header_count).map_while(move |_| Some((nullable(&mut rest)??, nullable(&mut rest)?)))
-    }
-}
-
-impl Record<'_> {
-    /// Encodes the record for a batch with this base offset and timestamp. `scratch` is a reusable buffer.
-    pub fn write_to(&self, base: (Offset, Timestamp), scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
-        scratch.clear();
-        scratch.push(0);
-        put_varlong(scratch, self.timestamp.wrapping_sub(base.1));
-        put_varint(scratch, self.offset.wrapping_sub(base.0) as i32);
-        put_nullable(scratch, self.key);
-        put_nullable(scratch, self.value);
-        put_varint(scratch, self.header_count as i32);
-        scratch.extend_from_slice(self.header_bytes);
-        put_varint(out, scratch.len() as i32);
-        out.extend_from_slice(scratch);
     }
 }
 
@@ -166,8 +150,25 @@ fn skip_nullable(source: &mut (impl Source + ?Sized)) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::varint::{put_nullable, put_varint, put_varlong};
     use crate::system::seeded::Chance;
     use std::io::{BufReader, Read, Result};
+
+    impl Record<'_> {
+        /// Encodes the record for a batch with this base offset and timestamp. `scratch` is a reusable buffer.
+        fn write_to(&self, base: (Offset, Timestamp), scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
+            scratch.clear();
+            scratch.push(0);
+            put_varlong(scratch, self.timestamp.wrapping_sub(base.1));
+            put_varint(scratch, self.offset.wrapping_sub(base.0) as i32);
+            put_nullable(scratch, self.key);
+            put_nullable(scratch, self.value);
+            put_varint(scratch, self.header_count as i32);
+            scratch.extend_from_slice(self.header_bytes);
+            put_varint(out, scratch.len() as i32);
+            out.extend_from_slice(scratch);
+        }
+    }
 
     fn records(chance: &mut Chance) -> Vec<u8> {
         let (mut out, mut scratch) = (Vec::new(), Vec::new());

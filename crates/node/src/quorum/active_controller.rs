@@ -381,6 +381,7 @@ impl QuorumHandle {
     }
 
     /// The cluster metadata up to the high watermark.
+    #[cfg(test)]
     pub fn committed_image(&self) -> Arc<Image> {
         self.0.lock().committed.clone()
     }

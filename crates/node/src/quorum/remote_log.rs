@@ -96,13 +96,6 @@ impl RemoteHandle {
         self.0.leader.clone()
     }
 
-    /// Waits for the value of `first_end`. `None` if the log closes before.
-    pub async fn first_high_watermark(&self) -> Option<Offset> {
-        let mut told = self.0.first_told.clone();
-        let known = told.wait_for(Option::is_some).await;
-        known.ok().and_then(|offset| *offset)
-    }
-
     /// Waits until the log fails, and returns the reason. Never returns if the log is stopped normally.
     pub async fn failed(&self) -> Arc<StoreError> {
         let mut failure = self.0.failure.clone();

@@ -233,6 +233,7 @@ impl ConsumerGroup {
     }
 
     /// Topics that members name or that match their patterns.
+    #[cfg(test)]
     pub fn subscribed_topics(&self) -> impl Iterator<Item = &CompactString> {
         self.index.topics.keys()
     }
