@@ -20,9 +20,11 @@ use ottla_schema::offset_delete_response::OffsetDeleteResponse;
 use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_schema::offset_fetch_response::OffsetFetchResponse;
 use ottla_schema::{Message, create_partitions_request as create};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 const OFFSETS: &str = "__consumer_offsets";
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const NOT_COORDINATOR: i16 = 16;
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -74,22 +76,44 @@ fn commit(client: &mut Client, topics: &[(&str, usize)]) -> Vec<i16> {
     errors
 }
 
-/// Sends the same request on four connections. Another client must be served meanwhile.
-fn from_four<Q: Message + Sync, A: Message>(broker: &Broker, version: i16, request: &Q) {
-    let attack = || {
-        std::thread::scope(|scope| {
-            for _ in 0..4 {
-                scope.spawn(|| {
-                    let mut client = Client::connect(broker.address()).unwrap();
-                    client.call::<Q, A>(version, request).unwrap();
-                });
-            }
-        });
+/// Sends the same request on four connections, and returns the responses. Another client must be served meanwhile.
+fn from_four<Q: Message + Sync, A: Message + Send>(broker: &Broker, version: i16, request: &Q) -> [A; 4] {
+    let call = || {
+        let mut client = Client::connect(broker.address()).unwrap();
+        client.call::<Q, A>(version, request).unwrap()
     };
+    let attack = || std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(call)).map(|call| call.join().unwrap()));
     let began = Instant::now();
-    let (waited, ()) = stranger::beside(broker.address(), attack);
+    let (waited, answers) = stranger::beside(broker.address(), attack);
     assert!(waited < stranger::TOO_LONG, "{waited:?}");
     assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+    answers
+}
+
+/// The offset that the group `g` has committed in the topic `t`; -1 if there is none.
+fn committed_offset(broker: &Broker) -> i64 {
+    let request = OffsetFetchRequest {
+        group_id: "g".into(),
+        topics: Some(vec![OffsetFetchRequestTopic {
+            name: "t".into(),
+            partition_indexes: vec![0],
+        }]),
+        ..Default::default()
+    };
+    let answer: OffsetFetchResponse = Client::connect(broker.address()).unwrap().call(7, &request).unwrap();
+    assert_eq!(answer.error_code, 0);
+    answer.topics[0].partitions[0].committed_offset
+}
+
+/// Checks the error codes of a response to `names`: only the topic `t` exists.
+fn assert_only_t_is_known<'a>(rows: impl Iterator<Item = (&'a str, i16)>) {
+    let (known, unknown): (Vec<_>, Vec<_>) = rows.partition(|(topic, _)| *topic == "t");
+    assert_eq!(
+        known.iter().map(|(_, error)| *error).collect::<BTreeSet<_>>(),
+        [0].into()
+    );
+    assert_eq!(unknown.len(), 100_000);
+    assert!(unknown.iter().all(|(_, error)| *error == UNKNOWN_TOPIC_OR_PARTITION));
 }
 
 /// Many unknown topic names, followed by one known name many times.
@@ -104,7 +128,10 @@ fn offsets_of_a_hundred_thousand_topics_are_committed_and_deleted() {
     let broker = start(&folder);
     let topics = names().map(|name| OffsetCommitRequestTopic {
         name: name.into(),
-        partitions: vec![OffsetCommitRequestPartition::default()],
+        partitions: vec![OffsetCommitRequestPartition {
+            committed_offset: 7,
+            ..Default::default()
+        }],
         ..Default::default()
     });
     let request = OffsetCommitRequest {
@@ -113,7 +140,15 @@ fn offsets_of_a_hundred_thousand_topics_are_committed_and_deleted() {
         topics: topics.collect(),
         ..Default::default()
     };
-    from_four::<_, OffsetCommitResponse>(&broker, 8, &request);
+    for answer in from_four::<_, OffsetCommitResponse>(&broker, 8, &request) {
+        assert_only_t_is_known(answer.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|partition| (topic.name.as_str(), partition.error_code))
+        }));
+    }
+    assert_eq!(committed_offset(&broker), 7);
     let topics = names().map(|name| OffsetDeleteRequestTopic {
         name: name.into(),
         partitions: vec![OffsetDeleteRequestPartition::default()],
@@ -122,7 +157,15 @@ fn offsets_of_a_hundred_thousand_topics_are_committed_and_deleted() {
         group_id: "g".into(),
         topics: topics.collect(),
     };
-    from_four::<_, OffsetDeleteResponse>(&broker, 0, &request);
+    for answer in from_four::<_, OffsetDeleteResponse>(&broker, 0, &request) {
+        assert_only_t_is_known(answer.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|partition| (topic.name.as_str(), partition.error_code))
+        }));
+    }
+    assert_eq!(committed_offset(&broker), -1);
 }
 
 #[test]
