@@ -12,18 +12,12 @@ pub mod hash;
 mod migration;
 mod offsets;
 pub mod records;
-#[cfg(test)]
-mod seeds;
-#[cfg(test)]
-mod seeds_of_mixed_groups;
 mod size;
 mod sorted;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
-mod tests_of_migration;
-#[cfg(test)]
-mod tests_of_size;
+mod tests;
 mod turn;
 
 use crate::group::consumer::matching::Matching;

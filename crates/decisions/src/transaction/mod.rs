@@ -11,15 +11,11 @@ mod expiry;
 mod hanging;
 mod producing;
 pub mod records;
-#[cfg(test)]
-mod seeds;
 mod state;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_of_delivery;
 #[expect(clippy::module_inception, reason = "one of the transactions in this room")]
 mod transaction;
 mod transactions;

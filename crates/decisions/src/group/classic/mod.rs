@@ -12,8 +12,6 @@ mod subscription;
 mod sync;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_of_keeping;
 
 pub use join::{FIRST_WITH_REQUIRED_ID, refused as refused_join};
 pub use leave::leave;

@@ -7,10 +7,6 @@ mod fetch;
 mod pending;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_of_deleted_topics;
-#[cfg(test)]
-mod tests_of_transactions;
 mod transactional;
 
 pub use crate::group::offsets::commit::answer_to_commit;

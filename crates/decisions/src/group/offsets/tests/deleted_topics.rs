@@ -1,7 +1,7 @@
 //! A topic is deleted and created again with the same name. The offsets of the old topic are removed, those of the new one stay.
 
 use crate::group::consumer::testing::Cluster;
-use crate::group::offsets::tests_of_transactions::{commit_as, fetch, request};
+use crate::group::offsets::tests::transactions::{commit_as, fetch, request};
 use crate::group::records::Record;
 use crate::group::testing::{Driver, commit};
 use crate::group::{Command, Stability};

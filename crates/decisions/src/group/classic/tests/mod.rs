@@ -1,0 +1,4 @@
+//! Tests of classic groups.
+
+mod keeping;
+mod rebalancing;

@@ -1,0 +1,5 @@
+//! Tests of committed offsets.
+
+mod committing;
+mod deleted_topics;
+mod transactions;

@@ -1,0 +1,6 @@
+//! Tests of the group coordinator as a whole.
+
+mod migration;
+mod random;
+mod random_mixed;
+mod size;

@@ -1,0 +1,5 @@
+//! Tests of the transaction coordinator.
+
+mod commands;
+mod delivery;
+mod random;
