@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ottla_base::config::{BrokerConfig, properties};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec, Codec, batches};
+use ottla_base::system::TestFolder;
 use ottla_base::types::Uuid;
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::quorum_state::QuorumState;
@@ -11,41 +12,21 @@ use ottla_decisions::raft::{entries, snapshot};
 use ottla_disk::log::{How, Log, LogLocation, LogSettings, OpenHow};
 use ottla_disk::storage::{checkpoint, epoch_checkpoint, meta_properties, partition_metadata, producer_snapshot};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 const NOW: i64 = 1_700_000_000_000;
 const BATCHES: i64 = 12;
 const TOPIC_ID: Uuid = Uuid([7; 16]);
 
-/// A folder of this thread, removed at its end.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn make() -> Scratch {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("ottla-fuzz-{}-{number}", std::process::id()));
-        fs::create_dir_all(&path).expect("a folder");
-        Scratch(path)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 thread_local! {
-    static SCRATCH: Scratch = Scratch::make();
-    static TEMPLATE: Vec<(String, Vec<u8>)> = SCRATCH.with(|scratch| template(&scratch.0.join("template")));
+    static SCRATCH: TestFolder = TestFolder::make();
+    static TEMPLATE: Vec<(String, Vec<u8>)> = SCRATCH.with(|scratch| template(&scratch.join("template")));
 }
 
 fn with_file(name: &str, data: &[u8], look: impl FnOnce(&Path)) {
     SCRATCH.with(|scratch| {
-        let path = scratch.0.join(name);
+        let path = scratch.join(name);
         fs::write(&path, data).expect("a file");
         look(&path);
     });
@@ -127,7 +108,7 @@ pub fn partition(data: &[u8]) {
     };
     let clean = how & 1 == 1;
     SCRATCH.with(|scratch| {
-        let folder = scratch.0.join("t-0");
+        let folder = scratch.join("t-0");
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir(&folder).expect("a folder");
         let damaged = TEMPLATE.with(|files| {

@@ -1,5 +1,6 @@
 //! Tests a broker's copy of the metadata log against fake controllers, whose responses each test chooses.
 
+use crate::support::TestFolder;
 use bytes::Bytes;
 use ottla_base::clock::SystemClock;
 use ottla_base::config::BrokerConfig;
@@ -20,7 +21,6 @@ use ottla_schema::fetch_response::{
 use ottla_schema::no_op_record::NoOpRecord;
 use ottla_schema::wire::Reader;
 use ottla_schema::writer::Records;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -155,15 +155,9 @@ pub async fn first_high_watermark(log: &impl MetadataLog) -> Option<i64> {
     known.ok().and_then(|offset| *offset)
 }
 
-struct Folder(PathBuf);
+struct Folder(TestFolder);
 
 impl Folder {
-    fn new(name: &str) -> Folder {
-        let path = std::env::temp_dir().join(format!("ottla-remote-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Folder(path)
-    }
-
     fn follow(&self, servers: &[u16]) -> RemoteLog {
         let servers: Vec<_> = servers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let own = [
@@ -178,12 +172,6 @@ impl Folder {
         let settings = RemoteSettings::new(&config, "cluster", Uuid([7; 16]));
         let place = LogLocation::alone(self.0.join("__cluster_metadata-0"), "__cluster_metadata", 0, Uuid::ONE);
         RemoteLog::start(place, settings, SystemClock::start().unwrap()).unwrap()
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
@@ -210,7 +198,7 @@ async fn committed(log: &RemoteLog, end: Offset) {
 
 #[tokio::test]
 async fn uncommitted_metadata_records_are_hidden_and_may_be_replaced_by_a_new_leader() {
-    let folder = Folder::new("leaders");
+    let folder = Folder(TestFolder::make());
     let (one, two) = (Controller::start((1, 1)).await, Controller::start((2, 2)).await);
     let log = folder.follow(&[one.port]);
     one.change(|says| says.batches = vec![batch(0, 1), batch(1, 1), batch(2, 1)]);
@@ -242,7 +230,7 @@ async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
         while high_watermark.changed().await.is_ok() {}
         failed
     };
-    let folder = Folder::new("unknown");
+    let folder = Folder(TestFolder::make());
     let controller = Controller::start((1, 1)).await;
     let later = data_batch(1, 1, 1_000, [Bytes::from_static(&[1, 99, 3])].iter());
     controller.change(|says| says.batches = vec![batch(0, 1), (1, later)]);
@@ -254,7 +242,7 @@ async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
         "{failed}"
     );
 
-    let folder = Folder::new("lost");
+    let folder = Folder(TestFolder::make());
     let controller = Controller::start((1, 1)).await;
     controller.change(|says| says.batches = vec![batch(0, 1), batch(1, 1)]);
     controller.change(|says| says.high_watermark = 2);
@@ -267,7 +255,7 @@ async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
 
 #[tokio::test]
 async fn an_observer_works_if_one_of_the_bootstrap_controllers_is_down() {
-    let folder = Folder::new("nobody");
+    let folder = Folder(TestFolder::make());
     let gone = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = gone.local_addr().unwrap().port();
     drop(gone);

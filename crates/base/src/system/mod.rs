@@ -28,6 +28,7 @@ pub mod simulated;
 mod socket_options;
 pub mod standard_error;
 mod stopping;
+mod test_folder;
 
 pub use container::Container;
 pub use enough_threads::check_threads;
@@ -53,6 +54,7 @@ pub use shared_cells::SharedCells;
 pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
 pub use stopping::{asked_to_stop, stop_signal, stop_when_input_ends};
+pub use test_folder::TestFolder;
 
 use std::time::Duration;
 

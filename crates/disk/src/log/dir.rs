@@ -328,7 +328,7 @@ fn split(name: &str) -> Option<(String, PartitionId)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     #[test]
     fn a_partition_with_a_too_long_topic_name_cannot_move_to_another_log_dir() {

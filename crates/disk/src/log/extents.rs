@@ -276,7 +276,7 @@ impl Drop for OwnExtent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     const ID: Uuid = Uuid([7; 16]);
 

@@ -115,7 +115,7 @@ fn epoch(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     fn clean(broker_epoch: Option<i64>) -> LastStop {
         LastStop {

@@ -78,7 +78,7 @@ fn decode(bytes: &[u8]) -> Option<Offsets> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     #[test]
     fn offset_checkpoints_are_read_back_and_invalid_ones_are_detected() {

@@ -169,7 +169,7 @@ impl PooledFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     #[test]
     fn no_more_files_stay_open_than_allowed_and_every_file_stays_usable() {

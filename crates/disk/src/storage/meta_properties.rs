@@ -78,7 +78,7 @@ fn decode(text: &str) -> Result<MetaProperties, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     #[test]
     fn meta_properties_are_written_and_read_back() {

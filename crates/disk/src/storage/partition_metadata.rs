@@ -46,7 +46,7 @@ fn decode(bytes: &[u8]) -> Option<Uuid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
+    use ottla_base::system::TestFolder;
 
     #[test]
     fn partition_metadata_files_have_the_format_of_kafka() {

@@ -601,10 +601,10 @@ pub struct RollLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replace::TestFolder;
     use ottla_base::record::batch::Batch;
     use ottla_base::record::build::{BatchBuilder, BatchSpec};
     use ottla_base::record::compress::Compression;
+    use ottla_base::system::TestFolder;
 
     const LAYOUT: Layout = Layout {
         index_bytes: 1_200,

@@ -7,6 +7,7 @@ use crate::quorum::snapshots;
 use ottla_base::clock::ManualClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
+use ottla_base::system::TestFolder;
 use ottla_base::types::{NodeId, Offset, Uuid};
 use ottla_decisions::controller::{Controller, Moment, Outcome};
 use ottla_decisions::metadata::{Changes, Endpoint, Image, MetadataRecord, VersionRange, feature};
@@ -20,20 +21,15 @@ use ottla_schema::feature_level_record::FeatureLevelRecord;
 use ottla_schema::voters_record::{Voter, VotersRecord};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 pub const DIRECTORY: Uuid = Uuid([0x77; 16]);
 
 /// A folder that is removed when it is dropped.
-pub struct Folder(PathBuf);
+pub struct Folder(TestFolder);
 
 impl Folder {
     pub fn empty() -> Folder {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("ottla-quorum-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Folder(path)
+        Folder(TestFolder::make())
     }
 
     /// A folder as formatting creates it for a single voter with kraft.version 1.
@@ -83,11 +79,11 @@ impl Folder {
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        self.0.path()
     }
 
     pub fn metadata(&self) -> PathBuf {
-        self.0.join(format!("{TOPIC}-0"))
+        self.0.join(&format!("{TOPIC}-0"))
     }
 
     pub fn open(&self) -> Result<Opened, StoreError> {
@@ -104,12 +100,6 @@ impl Folder {
         let clock = Arc::new(ManualClock::at(1_000));
         let config = config(given);
         Quorum::start(self.open_by(&config).unwrap(), identity(), &config, clock).unwrap()
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
