@@ -25,7 +25,9 @@ pub async fn handle(
         ..DescribeQuorumResponse::default()
     };
     let answer = |quorum: &QuorumHandle| answer(process, quorum, &request);
-    quorum_requests::ask(cx, controller, &request, Operation::Describe, refuse, answer).await
+    controller
+        .ask_quorum(cx, &request, Operation::Describe, refuse, answer)
+        .await
 }
 
 fn answer(process: &Process, quorum: &QuorumHandle, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {

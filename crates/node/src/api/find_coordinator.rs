@@ -18,6 +18,12 @@ const SHARE: i8 = 2;
 const FIRST_VERSION_WITH_LIST: i16 = 4;
 const FIRST_VERSION_WITH_SHARE: i16 = 6;
 
+/// The group or transactional id whose coordinator a client looks for.
+struct Key<'a> {
+    kind: i8,
+    name: &'a str,
+}
+
 /// The broker of a coordinator, with its address for this client.
 struct CoordinatorAddress {
     node_id: NodeId,
@@ -32,8 +38,20 @@ pub async fn handle(
     coordinators: &Coordination,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
+    let kind = request.key_type;
     if cx.prefix.version < FIRST_VERSION_WITH_LIST {
-        return match find(cx, metadata, controller, coordinators, request.key_type, &request.key).await {
+        return match find(
+            cx,
+            metadata,
+            controller,
+            coordinators,
+            Key {
+                kind,
+                name: &request.key,
+            },
+        )
+        .await
+        {
             Ok(CoordinatorAddress { node_id, host, port }) => FindCoordinatorResponse {
                 error_message: Some(ErrorCode::None.name().into()),
                 node_id,
@@ -52,7 +70,7 @@ pub async fn handle(
     }
     let mut results = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(cx, metadata, controller, coordinators, request.key_type, &key).await;
+        let found = find(cx, metadata, controller, coordinators, Key { kind, name: &key }).await;
         results.push(match found {
             Ok(CoordinatorAddress { node_id, host, port }) => Coordinator {
                 key,
@@ -81,14 +99,13 @@ async fn find(
     metadata: &Metadata,
     controller: &ControllerAccess,
     coordinators: &Coordination,
-    kind: i8,
-    key: &str,
+    Key { kind, name }: Key<'_>,
 ) -> Result<CoordinatorAddress, ErrorCode> {
     let (groups, transactions) = (&coordinators.groups, &coordinators.transactions);
     let describes = |resource| cx.allows(Operation::Describe, resource);
     let topic = match kind {
-        GROUP if !describes(Resource::Group(key)) => return Err(ErrorCode::GroupAuthorizationFailed),
-        TRANSACTION if !describes(Resource::TransactionalId(key)) => {
+        GROUP if !describes(Resource::Group(name)) => return Err(ErrorCode::GroupAuthorizationFailed),
+        TRANSACTION if !describes(Resource::TransactionalId(name)) => {
             return Err(ErrorCode::TransactionalIdAuthorizationFailed);
         }
         GROUP => groups.topic(),
@@ -99,8 +116,8 @@ async fn find(
     };
     let image = image_with(cx, metadata, controller, topic).await;
     let partition = match kind {
-        TRANSACTION => transactions.partition_of(&image, key),
-        _ => groups.partition_of(&image, key),
+        TRANSACTION => transactions.partition_of(&image, name),
+        _ => groups.partition_of(&image, name),
     };
     let partition = partition.and_then(|index| image.topic(topic)?.partition(index).cloned());
     let leader = partition.and_then(|partition| {

@@ -24,18 +24,9 @@ pub async fn handle(
 ) -> MetadataResponse {
     let version = cx.prefix.version;
     let image = metadata.image();
+    let creator = request.allow_auto_topic_creation.then_some(controller);
     let (topics, mut denied) = match asked(version, &request) {
-        Ok(asked) => {
-            answer_topics(
-                cx,
-                metadata,
-                controller,
-                &image,
-                &asked,
-                request.allow_auto_topic_creation,
-            )
-            .await
-        }
+        Ok(asked) => answer_topics(cx, metadata, &image, &asked, creator).await,
         Err(topics) => {
             return MetadataResponse {
                 topics,
@@ -124,13 +115,13 @@ type Topics = Vec<MetadataResponseTopic>;
 
 /// Describes topics, and returns the refused ones separately. For topics that the client may not see, the response does not reveal whether they
 /// exist.
+/// `creator` is `None` if the client does not want missing topics to be created.
 async fn answer_topics(
     cx: &Context,
     metadata: &Metadata,
-    controller: &ControllerAccess,
     image: &Image,
     asked: &Asked,
-    may_create: bool,
+    creator: Option<&ControllerAccess>,
 ) -> (Topics, Topics) {
     let mut denied = Vec::new();
     match asked {
@@ -143,29 +134,12 @@ async fn answer_topics(
             }
             (shown, denied)
         }
-        Asked::Ids(ids) => {
-            let refused = |id: &Uuid, error: ErrorCode| MetadataResponseTopic {
-                error_code: error.code(),
-                name: None,
-                topic_id: *id,
-                ..MetadataResponseTopic::default()
-            };
-            let mut answers = Vec::with_capacity(ids.len());
-            for id in ids {
-                match image.topic_by_id(*id) {
-                    Some(topic) if !cx.allows(Operation::Describe, Resource::Topic(&topic.name)) => {
-                        denied.push(refused(id, ErrorCode::TopicAuthorizationFailed));
-                    }
-                    Some(topic) => answers.push(describe(cx, image, topic)),
-                    None => answers.push(refused(id, ErrorCode::UnknownTopicId)),
-                }
-            }
-            (answers, denied)
-        }
+        Asked::Ids(ids) => answer_ids(cx, image, ids),
         Asked::Names(names) => {
             let mut answers = Vec::with_capacity(names.len());
             let mut missing = Vec::new();
-            let creates = may_create && metadata.config().auto_create_topics_enable();
+            let creator = creator.filter(|_| metadata.config().auto_create_topics_enable());
+            let creates = creator.is_some();
             let may_create_all = !creates || cx.would_allow(Operation::Create, Resource::Cluster);
             for name in names {
                 if !cx.allows(Operation::Describe, Resource::Topic(name)) {
@@ -192,12 +166,36 @@ async fn answer_topics(
                     }
                 }
             }
-            if creates && !missing.is_empty() {
+            if let Some(controller) = creator
+                && !missing.is_empty()
+            {
                 create(cx, metadata, controller, missing).await;
             }
             (answers, denied)
         }
     }
+}
+
+/// Like `answer_topics`, for topics that are named by id. These are never created.
+fn answer_ids(cx: &Context, image: &Image, ids: &BTreeSet<Uuid>) -> (Topics, Topics) {
+    let mut denied = Vec::new();
+    let refused = |id: &Uuid, error: ErrorCode| MetadataResponseTopic {
+        error_code: error.code(),
+        name: None,
+        topic_id: *id,
+        ..MetadataResponseTopic::default()
+    };
+    let mut answers = Vec::with_capacity(ids.len());
+    for id in ids {
+        match image.topic_by_id(*id) {
+            Some(topic) if !cx.allows(Operation::Describe, Resource::Topic(&topic.name)) => {
+                denied.push(refused(id, ErrorCode::TopicAuthorizationFailed));
+            }
+            Some(topic) => answers.push(describe(cx, image, topic)),
+            None => answers.push(refused(id, ErrorCode::UnknownTopicId)),
+        }
+    }
+    (answers, denied)
 }
 
 /// Creates topics that the client has asked for. As in Kafka, the response still says that they are unknown, and the client asks again. Unlike in

@@ -20,7 +20,9 @@ pub async fn handle(
 ) -> Result<RemoveRaftVoterResponse, Stopped> {
     let refuse = |error| refused(Refusal::plain(error));
     let answer = |quorum: &QuorumHandle| refused(why_not(quorum, &request));
-    quorum_requests::ask(cx, controller, &request, Operation::Alter, refuse, answer).await
+    controller
+        .ask_quorum(cx, &request, Operation::Alter, refuse, answer)
+        .await
 }
 
 fn refused(refusal: Refusal) -> RemoveRaftVoterResponse {

@@ -5,6 +5,7 @@
 use crate::coordinator::transactional::Within;
 use crate::handling::enlisting::{Ability, Writer, Written, enlist};
 use crate::handling::rows::Rows;
+use crate::replication::partition::Partition;
 use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Metadata, Partitions, only};
 use crate::session::context::Context;
@@ -147,13 +148,13 @@ async fn commit(
     let groups = &coordinators.groups;
     let index = groups.partition_of(image, &request.group_id);
     let index = index.ok_or(ErrorCode::NotCoordinator)?;
-    let proof = prove(cx, partitions, coordinators, image, request, index)
-        .await
-        .map_err(of_coordinator)?;
+    let topic = image.topic_id(groups.topic()).ok_or(ErrorCode::NotLeaderOrFollower);
+    let partition = topic.and_then(|topic| partitions.replicas.find(image, topic, index));
+    let proof = prove(cx, coordinators, image, request, partition.map_err(of_coordinator)?).await;
     let within = Within {
         producer_id: request.producer_id,
         producer_epoch: request.producer_epoch,
-        proof,
+        proof: proof.map_err(of_coordinator)?,
     };
     let command = Command::CommitInTransaction(request.clone());
     let reply = groups.run_within(index, within, command).await?;
@@ -163,16 +164,13 @@ async fn commit(
 /// Returns the proof that the transaction may write to the partition that stores the group's offsets.
 async fn prove(
     cx: &Context,
-    partitions: &Partitions,
     coordinators: &Coordination,
     image: &Image,
     request: &TxnOffsetCommitRequest,
-    index: i32,
+    partition: Arc<Partition>,
 ) -> Result<Proof, ErrorCode> {
-    let topic = image.topic_id(coordinators.groups.topic());
-    let topic = topic.ok_or(ErrorCode::NotLeaderOrFollower)?;
     let written = Written {
-        partition: partitions.replicas.find(image, topic, index)?,
+        partition,
         first_sequence: NO_SEQUENCE,
     };
     let writer = Writer {

@@ -1,15 +1,12 @@
 //! Shared by the handlers for the metadata quorum: checks of the cluster id, the sender and the epoch.
 
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
-use crate::services::{ControllerAccess, ControllerAt, pass_on};
+use crate::services::{ControllerAccess, ControllerAt};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
-use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::Refusal;
 use ottla_decisions::metadata::feature::KRAFT_VERSION;
-use ottla_schema::Message;
 use std::fmt;
 
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -126,25 +123,6 @@ pub fn check_leader_claim(quorum: &QuorumHandle, leader: NodeId, epoch: LeaderEp
 pub fn has_default_listener<'n>(quorum: &QuorumHandle, mut named: impl Iterator<Item = &'n CompactString>) -> bool {
     let default = quorum.endpoints().first().map(|endpoint| endpoint.listener.as_str());
     default.is_none_or(|default| named.any(|name| name.to_uppercase() == default))
-}
-
-/// Handles the request if this node is the controller and the client is authorized for `needs`. Otherwise the request is forwarded to the controller.
-pub async fn ask<A: Message>(
-    cx: &Context,
-    controller: &ControllerAccess,
-    request: &dyn AnyRequest,
-    needs: Operation,
-    refuse: impl Fn(ErrorCode) -> A,
-    answer: impl FnOnce(&QuorumHandle) -> A,
-) -> Result<A, Stopped> {
-    match &controller.at {
-        ControllerAt::Here(quorum) => Ok(if cx.allows(needs, Resource::Cluster) {
-            answer(quorum)
-        } else {
-            refuse(ErrorCode::ClusterAuthorizationFailed)
-        }),
-        ControllerAt::Elsewhere(remote) => pass_on(cx, remote, cx.prefix.version, request, refuse).await,
-    }
 }
 
 /// Requested change of the set of voters.

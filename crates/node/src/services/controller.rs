@@ -48,6 +48,25 @@ impl ControllerAccess {
         self.control_as(cx, cx.prefix.version, request).await
     }
 
+    /// Handles the request if this node is the controller and the client is authorized for `needs`. Otherwise the request is forwarded to the controller.
+    pub async fn ask_quorum<A: Message>(
+        &self,
+        cx: &Context,
+        request: &dyn AnyRequest,
+        needs: Operation,
+        refuse: impl Fn(ErrorCode) -> A,
+        answer: impl FnOnce(&QuorumHandle) -> A,
+    ) -> Result<A, Stopped> {
+        match &self.at {
+            ControllerAt::Here(quorum) => Ok(if cx.allows(needs, Resource::Cluster) {
+                answer(quorum)
+            } else {
+                refuse(ErrorCode::ClusterAuthorizationFailed)
+            }),
+            ControllerAt::Elsewhere(remote) => pass_on(cx, remote, cx.prefix.version, request, refuse).await,
+        }
+    }
+
     /// Asks the controller to create topics automatically. The caller sees in the metadata whether that worked.
     pub async fn create_topics(&self, cx: &Context, topics: Vec<CreatableTopic>) {
         let request = CreateTopicsRequest {
@@ -127,7 +146,7 @@ impl ControllerAccess {
 }
 
 /// Forwards the request to the controller in another process. If it cannot be reached, `refuse` creates the response.
-pub async fn pass_on<A: Message>(
+async fn pass_on<A: Message>(
     cx: &Context,
     remote: &RemoteController,
     version: i16,

@@ -5,7 +5,7 @@ mod coordinators;
 mod metadata;
 mod partitions;
 
-pub use controller::{Controlled, ControllerAccess, ControllerAt, pass_on};
+pub use controller::{Controlled, ControllerAccess, ControllerAt};
 pub use coordinators::Coordination;
 pub(crate) use coordinators::only;
 pub use metadata::Metadata;
