@@ -156,15 +156,15 @@ impl Node {
         let sockets = sockets::bind(&config)?;
         let watchers = monitoring_listener::bind(&config)?;
         let folders = Folders::open(&config, open_files.logs, clock.now())?;
-        let ((config, folders, sockets), cluster) = start_cluster((config, folders, sockets), clock.clone()).await?;
-        let timing = timing(&config);
-        let Cluster { access, engine } = cluster;
-        let process = Process {
-            clock,
-            fresh_id: || Uuid::from_random(random()),
-            loggers: Box::new(logging),
+        let opened = Opened {
+            config,
+            folders,
+            sockets,
         };
-        let services = Arc::new(services(&config, authorizer, process, &folders, access));
+        let (opened, Cluster { access, engine }) = start_cluster(opened, clock.clone()).await?;
+        let (config, folders) = (opened.config, opened.folders);
+        let timing = timing(&config);
+        let services = Arc::new(services(&config, authorizer, process(clock, logging), &folders, access));
         let mut observer = Observer::new(services.metadata.log.clone());
         let joining = async {
             let image = catch_up(&mut observer, timing.register_until).await?;
@@ -184,7 +184,7 @@ impl Node {
                 services.metadata.published.wait_for(offset).await;
             }
             let config = services.metadata.config();
-            let sockets = sockets::follow(sockets, &config);
+            let sockets = sockets::follow(opened.sockets, &config);
             let announcement = Announcement::new(&config, &sockets, startup_lines);
             let own = monitoring_listener::own_address(&config, &sockets);
             let request = || registration(&config, &services, &folders, &sockets);
@@ -416,6 +416,14 @@ async fn catch_up(observer: &mut Observer, until: Instant) -> Result<Arc<Image>,
     }
 }
 
+fn process(clock: SharedClock, logging: Logging) -> Process {
+    Process {
+        clock,
+        fresh_id: || Uuid::from_random(random()),
+        loggers: Box::new(logging),
+    }
+}
+
 /// Creates the services that request handlers use.
 fn services(
     config: &BrokerConfig,
@@ -469,13 +477,16 @@ fn fetchers(services: &Services) -> Fetchers {
 }
 
 /// What a node has opened before it knows the state of its cluster.
-type Opened = (BrokerConfig, Folders, Vec<Bound>);
+struct Opened {
+    config: BrokerConfig,
+    folders: Folders,
+    sockets: Vec<Bound>,
+}
 
 /// Opens the metadata log. Reading it may take long, so this runs on a blocking thread and the node can be stopped meanwhile.
 async fn start_cluster(opened: Opened, clock: SharedClock) -> Result<(Opened, Cluster), Failure> {
     let starting = system::spawn_blocking(move || {
-        let (config, folders, sockets) = &opened;
-        let cluster = Cluster::start(config, folders, sockets, &clock)?;
+        let cluster = Cluster::start(&opened.config, &opened.folders, &opened.sockets, &clock)?;
         Ok((opened, cluster))
     });
     starting.await.map_err(|error| format!("the metadata log: {error}"))?

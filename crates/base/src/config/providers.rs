@@ -72,7 +72,12 @@ fn parameters(given: &Properties, provider: &str) -> Properties {
 
 fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<String, String> {
     let (mut replaced, mut rest) = (String::new(), text);
-    while let Some((before, variable, after)) = next_variable(rest) {
+    while let Some(AroundVariable {
+        before,
+        variable,
+        after,
+    }) = next_variable(rest)
+    {
         let value = match providers.get(variable.provider) {
             Some(provider) => provider.value(variable.path, variable.key)?,
             None => None,
@@ -93,8 +98,15 @@ struct Variable<'a> {
     key: &'a str,
 }
 
+/// A text that is split at a variable.
+struct AroundVariable<'a> {
+    before: &'a str,
+    variable: Variable<'a>,
+    after: &'a str,
+}
+
 /// Splits a text at its next variable: the part before it, the variable, and the rest.
-fn next_variable(text: &str) -> Option<(&str, Variable<'_>, &str)> {
+fn next_variable(text: &str) -> Option<AroundVariable<'_>> {
     let mut from = 0;
     loop {
         let (before, opened) = text.get(from..)?.split_once("${")?;
@@ -105,7 +117,11 @@ fn next_variable(text: &str) -> Option<(&str, Variable<'_>, &str)> {
             continue;
         };
         let (path, key) = rest.split_once(':').unwrap_or(("", rest));
-        return Some((&text[..begins], Variable { provider, path, key }, after));
+        return Some(AroundVariable {
+            before: &text[..begins],
+            variable: Variable { provider, path, key },
+            after,
+        });
     }
 }
 

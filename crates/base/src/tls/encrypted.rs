@@ -42,7 +42,7 @@ pub fn private_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, String> {
 
 /// Decrypts `content`. `algorithm` includes its parameters.
 pub fn decrypt(algorithm: Der<'_>, content: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    let (cipher, key, start) = prepare(algorithm, password)?;
+    let Decryption { cipher, key, start } = prepare(algorithm, password)?;
     let plain = match cipher {
         Cipher::Aes128 => unlock::<Aes128>(&key, &start, content),
         Cipher::Aes192 => unlock::<Aes192>(&key, &start, content),
@@ -60,8 +60,16 @@ fn unlock<C: BlockCipherDecrypt + KeyInit>(key: &[u8], start: &[u8], content: &[
     cipher.decrypt_padded::<Pkcs7>(&mut content).ok().map(<[u8]>::to_vec)
 }
 
+/// What is needed to decrypt a part of a key store.
+struct Decryption {
+    cipher: Cipher,
+    key: Vec<u8>,
+    /// The initialization vector.
+    start: Vec<u8>,
+}
+
 /// Returns the cipher, its key and its initialization vector.
-fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<(Cipher, Vec<u8>, Vec<u8>), String> {
+fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String> {
     const WITH_PARAMETERS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
     const OF_PKCS12: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
     let unreadable = || "its encryption cannot be read".to_owned();
@@ -80,13 +88,13 @@ fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<(Cipher, Vec<u8>, V
     let salt = parameters.field(OCTET_STRING).ok_or_else(unreadable)?;
     let rounds = parameters.number().ok_or_else(unreadable)?;
     let hash = &digest::SHA1_FOR_LEGACY_USE_ONLY;
-    let key = derive(hash, Use::Key, password, (salt, rounds), length);
-    let start = derive(hash, Use::Start, password, (salt, rounds), 8);
-    Ok((cipher, key, start))
+    let key = derive(hash, Use::Key, password, Salting { salt, rounds }, length);
+    let start = derive(hash, Use::Start, password, Salting { salt, rounds }, 8);
+    Ok(Decryption { cipher, key, start })
 }
 
 /// Reads the parameters of PBES2 (PKCS#5): a key derivation function and a cipher.
-fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<(Cipher, Vec<u8>, Vec<u8>), String> {
+fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, String> {
     const DERIVED: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
     const TRIPLE_DES: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
     const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
@@ -126,7 +134,17 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<(Cipher, Vec
     };
     let (mut key, rounds) = (vec![0; length], NonZeroU32::new(rounds).ok_or_else(unsupported)?);
     pbkdf2::derive(hash, rounds, salt, password.as_bytes(), &mut key);
-    Ok((cipher, key, start.to_vec()))
+    Ok(Decryption {
+        cipher,
+        key,
+        start: start.to_vec(),
+    })
+}
+
+/// The parameters that make a password expensive to guess.
+pub struct Salting<'a> {
+    pub salt: &'a [u8],
+    pub rounds: u32,
 }
 
 /// Derives a key from a password as in PKCS#12 (RFC 7292, appendix B). `rounds` is the number of hash iterations.
@@ -134,7 +152,7 @@ pub fn derive(
     hash: &'static digest::Algorithm,
     purpose: Use,
     password: &str,
-    (salt, rounds): (&[u8], u32),
+    Salting { salt, rounds }: Salting<'_>,
     length: usize,
 ) -> Vec<u8> {
     let block = hash.block_len();

@@ -42,7 +42,11 @@ impl Rules {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
             let rule = match fields(rest) {
-                Some((pattern, replacement, after)) => {
+                Some(RuleFields {
+                    pattern,
+                    replacement,
+                    after,
+                }) => {
                     let (case, after) = match after.as_bytes().first() {
                         Some(b'L') => (Case::Lower, &after[1..]),
                         Some(b'U') => (Case::Upper, &after[1..]),
@@ -75,11 +79,22 @@ impl Rules {
     }
 }
 
+/// The parts of a text that begins with `RULE:pattern/replacement/`.
+struct RuleFields<'a> {
+    pattern: &'a str,
+    replacement: &'a str,
+    after: &'a str,
+}
+
 /// Splits a rule into pattern, replacement and the text after the last slash.
-fn fields(text: &str) -> Option<(&str, &str, &str)> {
+fn fields(text: &str) -> Option<RuleFields<'_>> {
     let (pattern, rest) = up_to_slash(text.strip_prefix("RULE:")?)?;
     let (replacement, rest) = up_to_slash(rest)?;
-    Some((pattern, replacement, rest))
+    Some(RuleFields {
+        pattern,
+        replacement,
+        after: rest,
+    })
 }
 
 /// Splits at the next slash that is not escaped with a backslash.

@@ -99,7 +99,13 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), Stri
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3] => (&digest::SHA512, hmac::HMAC_SHA512),
         _ => return Err("its check sum is made by a method that is not supported".to_owned()),
     };
-    let key = encrypted::derive(hash, Use::Integrity, password, (salt, rounds), hash.output_len());
+    let key = encrypted::derive(
+        hash,
+        Use::Integrity,
+        password,
+        encrypted::Salting { salt, rounds },
+        hash.output_len(),
+    );
     hmac::verify(&hmac::Key::new(by, &key), safe, sum).map_err(|_| "the password does not fit".to_owned())
 }
 

@@ -194,6 +194,14 @@ impl<T: Default + Weigh> Meter<T> {
     }
 }
 
+/// What the clients that share a quota have used recently.
+pub struct RecentUse {
+    pub sharers: Sharers,
+    pub per_second: f64,
+    /// Average throttle time, or NaN if there was none.
+    pub pause_ms: f64,
+}
+
 impl Meter<Used> {
     fn used<R>(&self, quota: &Quota, now: Uptime, act: impl FnOnce(&mut Used) -> R) -> R {
         self.with(
@@ -220,12 +228,16 @@ impl Meter<Used> {
     }
 
     /// Recent usage per second and average delay in milliseconds, for metrics. The number of clients with made-up names is limited.
-    pub fn seen(&self, watched: Windows, now: Uptime) -> Vec<(Sharers, f64, f64)> {
+    pub fn seen(&self, watched: Windows, now: Uptime) -> Vec<RecentUse> {
         let (used, _) = &mut *self.used.lock();
         used.retain(|_, one| now - one.latest < WATCHED_MS);
         let seen = used.iter_mut().take(MANY).map(|(sharers, one)| {
             let per_second = one.amounts.per_second(self.windows, now);
-            (sharers.clone(), per_second, one.pauses.average(watched, now))
+            RecentUse {
+                sharers: sharers.clone(),
+                per_second,
+                pause_ms: one.pauses.average(watched, now),
+            }
         });
         seen.collect()
     }

@@ -2,7 +2,7 @@
 
 use crate::transaction::transaction::Transaction;
 use crate::transaction::turn::Turn;
-use crate::transaction::{Filter, Listed, Transactions};
+use crate::transaction::{Filter, Listed, ListedTransaction, Transactions};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Timestamp};
 use ottla_schema::describe_transactions_response::{TopicData, TransactionState};
@@ -43,7 +43,11 @@ impl Transactions {
         let passing = part.filter(|(_, known)| filter.lets_pass(known, turn.now()));
         Listed {
             transactions: passing
-                .map(|(id, known)| (id.clone(), known.producer.id, known.state))
+                .map(|(id, known)| ListedTransaction {
+                    id: id.clone(),
+                    producer_id: known.producer.id,
+                    state: known.state,
+                })
                 .collect(),
             next: all.next().map(|(id, _)| id.clone()),
         }

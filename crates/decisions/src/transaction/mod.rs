@@ -99,9 +99,16 @@ pub struct Filter {
     pub longer_than_ms: Option<i64>,
 }
 
+/// A transactional id as ListTransactions shows it.
+pub struct ListedTransaction {
+    pub id: CompactString,
+    pub producer_id: ProducerId,
+    pub state: State,
+}
+
 /// One page of the list, and the transactional id with which the next page starts.
 pub struct Listed {
-    pub transactions: Vec<(CompactString, ProducerId, State)>,
+    pub transactions: Vec<ListedTransaction>,
     pub next: Option<CompactString>,
 }
 

@@ -49,7 +49,7 @@ pub async fn handle(
     }
     if let Some(pattern) = pattern {
         let matched = spawn_blocking(move || {
-            listed.retain(|(id, ..)| pattern.matches(id));
+            listed.retain(|listed| pattern.matches(&listed.id));
             // The permit is kept until the work is done, even if the client disconnects.
             drop(turn);
             listed
@@ -59,14 +59,12 @@ pub async fn handle(
         };
         listed = matched;
     }
-    listed.retain(|(id, ..)| cx.would_allow(Operation::Describe, Resource::TransactionalId(id)));
-    let states = listed
-        .into_iter()
-        .map(|(transactional_id, producer_id, state)| TransactionState {
-            transactional_id,
-            producer_id,
-            transaction_state: state.name().into(),
-        });
+    listed.retain(|listed| cx.would_allow(Operation::Describe, Resource::TransactionalId(&listed.id)));
+    let states = listed.into_iter().map(|listed| TransactionState {
+        transactional_id: listed.id,
+        producer_id: listed.producer_id,
+        transaction_state: listed.state.name().into(),
+    });
     ListTransactionsResponse {
         unknown_state_filters,
         transaction_states: states.collect(),

@@ -109,9 +109,16 @@ enum Phase<M> {
 pub struct Part {
     /// Keys and values, one after the other.
     bytes: Bytes,
-    /// For each record: the end of its key, the end of its value, and whether it has a value.
-    ends: Vec<(usize, usize, bool)>,
+    ends: Vec<RecordEnds>,
     now: Timestamp,
+}
+
+/// Where the key and the value of a record end in the bytes of a `Part`.
+struct RecordEnds {
+    key: usize,
+    value: usize,
+    /// False for a tombstone.
+    has_value: bool,
 }
 
 impl Part {
@@ -119,7 +126,11 @@ impl Part {
         let mut writer = Writer::with_capacity(records.len() * USUAL);
         let one = |record| {
             let (key_end, has_value) = Written::write(record, &mut writer);
-            (key_end, writer.len(), has_value)
+            RecordEnds {
+                key: key_end,
+                value: writer.len(),
+                has_value,
+            }
         };
         let ends = records.iter().map(one).collect();
         let part = Part {
@@ -154,10 +165,10 @@ impl Part {
 
     fn records(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         let mut begin = 0;
-        self.ends.iter().map(move |(key_end, end, has_value)| {
-            let key = self.bytes.get(begin..*key_end).unwrap_or_default();
-            begin = *end;
-            let value = self.bytes.get(*key_end..*end).filter(|_| *has_value);
+        self.ends.iter().map(move |ends| {
+            let key = self.bytes.get(begin..ends.key).unwrap_or_default();
+            begin = ends.value;
+            let value = self.bytes.get(ends.key..ends.value).filter(|_| ends.has_value);
             (key, value)
         })
     }

@@ -46,7 +46,12 @@ pub struct MessageQuery<'a> {
 }
 
 /// A message as JSON, with its timestamp, partition and offset as the sort key.
-type Shown = ((Timestamp, PartitionId, Offset), Json);
+struct Shown {
+    timestamp: Timestamp,
+    partition: PartitionId,
+    offset: Offset,
+    json: Json,
+}
 
 pub async fn read(client: &mut Client, wanted: &MessageQuery<'_>) -> Result<Json, Failure> {
     let leaders = client.leaders(&BTreeSet::from([wanted.topic])).await?;
@@ -74,12 +79,12 @@ pub async fn read(client: &mut Client, wanted: &MessageQuery<'_>) -> Result<Json
         sort(&mut messages, wanted.from);
         messages.truncate(wanted.count);
     }
-    Ok(Json::List(messages.into_iter().map(|(_, message)| message).collect()))
+    Ok(Json::List(messages.into_iter().map(|message| message.json).collect()))
 }
 
 /// Sorts messages by time. The newest come first for `From::Newest`, else the oldest.
 fn sort(messages: &mut [Shown], from: From) {
-    messages.sort_by_key(|(place, _)| *place);
+    messages.sort_by_key(|message| (message.timestamp, message.partition, message.offset));
     if let From::Newest = from {
         messages.reverse();
     }
@@ -113,8 +118,12 @@ async fn of_partition(client: &mut Client, topic: &str, leader: i32, span: Span)
                 // Skip unreadable records, so that the page shows the others.
                 let _ = batch.for_each_record(LARGEST_BATCH, |record| {
                     if !batch.header.is_control() && (next..span.to).contains(&record.offset) {
-                        let place = (record.timestamp, span.partition, record.offset);
-                        messages.push((place, shown(span.partition, &record)));
+                        messages.push(Shown {
+                            timestamp: record.timestamp,
+                            partition: span.partition,
+                            offset: record.offset,
+                            json: shown(span.partition, &record),
+                        });
                     }
                     record.offset < span.to
                 });

@@ -56,13 +56,24 @@ pub struct Listener {
     pub budget: Option<Budget>,
 }
 
-async fn serve_connection(
+/// A connection that was accepted and is within the limits, before any TLS handshake.
+struct AcceptedClient {
     stream: TcpStream,
-    (mut peer, place): (Peer, ConnectionSlot),
+    peer: Peer,
+    place: ConnectionSlot,
+}
+
+async fn serve_connection(
+    accepted: AcceptedClient,
     listener: Arc<Listener>,
     services: Arc<Services>,
     buffers: Arc<Buffers>,
 ) {
+    let AcceptedClient {
+        stream,
+        mut peer,
+        place,
+    } = accepted;
     let entered = tokio::select! {
         biased;
         entered = enter(stream, &mut peer, &listener, &services, place.patience(HANDSHAKE)) => entered,
@@ -140,7 +151,8 @@ pub async fn serve(
             peer.tell(host, port);
         }
         let (listener, services, buffers) = (listener.clone(), services.clone(), buffers.clone());
-        connections.spawn(serve_connection(stream, (peer, place), listener, services, buffers));
+        let accepted = AcceptedClient { stream, peer, place };
+        connections.spawn(serve_connection(accepted, listener, services, buffers));
         // The connection starts on this thread. If many clients connect at once, waking another thread for each costs more than serving them.
         if at_once > 0 {
             at_once -= 1;

@@ -95,12 +95,12 @@ impl Usage {
         ];
         let of = |(resource, meter): (&'static str, &Meter<Used>)| {
             let seen = meter.seen(self.watched, now).into_iter();
-            seen.map(move |(sharers, per_second, pause)| Seen {
+            seen.map(move |recent| Seen {
                 resource,
-                user: sharers.user,
-                client_id: sharers.client_id,
-                per_second,
-                pause,
+                user: recent.sharers.user,
+                client_id: recent.sharers.client_id,
+                per_second: recent.per_second,
+                pause: recent.pause_ms,
             })
         };
         meters.into_iter().flat_map(of).collect()

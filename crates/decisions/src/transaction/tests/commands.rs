@@ -379,7 +379,7 @@ fn list_transactions_returns_filtered_results_in_parts() {
                 panic!("no list");
             };
             assert!(listed.transactions.len() <= 5_000);
-            ids.extend(listed.transactions.into_iter().map(|(id, ..)| id));
+            ids.extend(listed.transactions.into_iter().map(|listed| listed.id));
             from = listed.next;
         }
         ids
