@@ -210,17 +210,12 @@ fn when(time: i64, what: &str, readable: bool) -> Result<String, String> {
 
 async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), String> {
     let controller = Controller::read(config)?;
-    let listeners = controller.listeners.iter().map(|(name, host, port)| Listener {
-        name: name.as_str().into(),
-        host: host.as_str().into(),
-        port: *port,
-    });
     let request = AddRaftVoterRequest {
         cluster_id: None,
         timeout_ms: 30_000,
         voter_id: controller.id,
         voter_directory_id: controller.directory,
-        listeners: listeners.collect(),
+        listeners: controller.listeners.clone(),
         ack_when_committed: true,
     };
     if !dry {
@@ -231,7 +226,7 @@ async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), 
     let endpoints = controller
         .listeners
         .iter()
-        .map(|(name, host, port)| endpoint(name, host, *port));
+        .map(|listener| endpoint(&listener.name, &listener.host, listener.port));
     say(format_args!(
         "{} controller {} with directory id {} and endpoints: {}",
         if dry { "DRY RUN of adding" } else { "Added" },
@@ -246,8 +241,7 @@ async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), 
 struct Controller {
     id: i32,
     directory: Uuid,
-    /// Name, host and port of each listener.
-    listeners: Vec<(String, String, u16)>,
+    listeners: Vec<Listener>,
 }
 
 impl Controller {
@@ -282,7 +276,7 @@ impl Controller {
 }
 
 /// Returns the controller's listeners. Addresses in `advertised.listeners` win over those in `listeners`.
-fn listeners(config: &Properties) -> Result<Vec<(String, String, u16)>, String> {
+fn listeners(config: &Properties) -> Result<Vec<Listener>, String> {
     let names = config
         .get("controller.listener.names")
         .ok_or("controller.listener.names was not found. Is this a valid controller configuration file?")?;
@@ -299,22 +293,22 @@ fn listeners(config: &Properties) -> Result<Vec<(String, String, u16)>, String> 
     }
     let find = |name: &str| {
         let name = name.trim().to_uppercase();
-        let found = known.iter().find(|(listener, ..)| *listener == name);
-        let (name, host, port) =
-            found.ok_or_else(|| format!("Cannot find information about controller listener name: {name}"))?;
-        let host = host.clone().unwrap_or_else(|| "localhost".to_owned());
-        Ok((name.clone(), host, *port))
+        let found = known.iter().find(|listener| listener.name == name).cloned();
+        found.ok_or_else(|| format!("Cannot find information about controller listener name: {name}"))
     };
     names.split(',').map(find).collect()
 }
 
 /// Parses a listener like `NAME://host:port`.
-fn listener(text: &str) -> Option<(String, Option<String>, u16)> {
+fn listener(text: &str) -> Option<Listener> {
     let (name, address) = text.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
     let host = host.trim_matches(['[', ']']);
-    let host = (!host.is_empty()).then(|| host.to_owned());
-    Some((name.to_uppercase(), host, port.parse().ok()?))
+    Some(Listener {
+        name: name.to_uppercase().into(),
+        host: if host.is_empty() { "localhost" } else { host }.into(),
+        port: port.parse().ok()?,
+    })
 }
 
 /// Returns Java's message for a text that is not a valid id.

@@ -9,6 +9,7 @@ use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_base::types::Offset;
+use ottla_remote::client::consumer::Position;
 use ottla_remote::client::consumer::chunk::Arrived;
 use ottla_remote::client::consumer::settings::Settings;
 use ottla_remote::client::consumer::{Change, Consumer};
@@ -206,7 +207,7 @@ fn tell_of(change: Change) {
     say(event(name, [("partitions", Json::List(partitions.collect()))]));
 }
 
-fn tell_of_commit(committed: Result<Vec<(CompactString, i32, Offset)>, Failure>, came: &Came) {
+fn tell_of_commit(committed: Result<Vec<Position>, Failure>, came: &Came) {
     let offset = Json::of([
         ("topic", Json::text(came.topic.as_str())),
         ("partition", Json::number(came.partition)),

@@ -15,9 +15,18 @@ use std::collections::BTreeMap;
 /// An offset for each partition.
 type Offsets = BTreeMap<TopicPartition, i64>;
 
+/// The values of `--shift-by` and `--to-offset`. They are parsed before the first request.
+#[derive(Clone, Copy)]
+struct NumberOptions {
+    shift_by: Option<i64>,
+    to_offset: Option<i64>,
+}
+
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
-    let shift = number(options, "shift-by")?;
-    let offset = number(options, "to-offset")?;
+    let numbers = NumberOptions {
+        shift_by: number(options, "shift-by")?,
+        to_offset: number(options, "to-offset")?,
+    };
     let mut reset: Vec<(String, Vec<(TopicPartition, i64)>)> = Vec::new();
     let mut groups = meant(client, options).await?;
     groups.sort_unstable();
@@ -28,7 +37,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
             None | Some("Empty" | "Dead") => {
                 let partitions = scope(client, options, &id).await?;
                 check(client, &partitions).await?;
-                let offsets = target(client, options, &id, partitions, (offset, shift)).await?;
+                let offsets = target(client, options, &id, partitions, numbers).await?;
                 if options.has("execute") {
                     offsets::commit(client, &id, &offsets).await.map_err(failed)?;
                 }
@@ -134,16 +143,16 @@ async fn check(client: &mut Client, partitions: &[TopicPartition]) -> Result<(),
     }
 }
 
-/// Computes the new offsets. The two numbers are the values of `--to-offset` and `--shift-by`.
+/// Computes the new offsets.
 async fn target(
     client: &mut Client,
     options: &Options,
     id: &str,
     partitions: Vec<TopicPartition>,
-    (offset, shift): (Option<i64>, Option<i64>),
+    numbers: NumberOptions,
 ) -> Result<Offsets, Ended> {
     let all = |offset: i64| -> Offsets { partitions.iter().map(|partition| (partition.clone(), offset)).collect() };
-    if let Some(offset) = offset {
+    if let Some(offset) = numbers.to_offset {
         return within_logs(client, all(offset)).await;
     }
     if options.has("to-earliest") {
@@ -152,7 +161,7 @@ async fn target(
     if options.has("to-latest") {
         return found(client, &all(LATEST)).await;
     }
-    if let Some(shift) = shift {
+    if let Some(shift) = numbers.shift_by {
         let committed = offsets::committed(client, id).await.map_err(wrapped)?;
         let shifted = partitions.into_iter().map(|partition| match committed.get(&partition) {
             Some(committed) => Ok((partition, committed.offset.saturating_add(shift))),

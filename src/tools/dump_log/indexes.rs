@@ -171,7 +171,13 @@ pub(super) fn dump_times(path: &Path, how: How, output: &mut Output) -> Result<(
             // Zeros may follow the last entry.
             next = next.filter(|(following, _)| *following > indexed);
         }
-        check_time(path, &log, &log_file, position, (offset, timestamp, before), output)?;
+        let claim = TimeClaim {
+            offset,
+            timestamp,
+            before,
+            position,
+        };
+        check_time(path, &log, &log_file, claim, output)?;
         if !how.verify_only {
             output.line(format_args!("timestamp: {timestamp} offset: {offset}"))?;
         }
@@ -196,15 +202,24 @@ pub(super) fn dump_times(path: &Path, how: How, output: &mut Output) -> Result<(
     }
 }
 
-/// Checks an entry of the time index. A batch must end at its offset and have its timestamp, and timestamps must increase.
-fn check_time(
-    path: &Path,
-    log: &Path,
-    log_file: &File,
+/// An entry of the time index, with what is needed to check it.
+struct TimeClaim {
+    offset: Offset,
+    timestamp: i64,
+    /// Timestamp of the previous entry.
+    before: i64,
+    /// Where the search for the batch begins in the log file.
     position: u64,
-    (offset, timestamp, before): (Offset, i64, i64),
-    output: &mut Output,
-) -> Result<(), Problem> {
+}
+
+/// Checks an entry of the time index. A batch must end at its offset and have its timestamp, and timestamps must increase.
+fn check_time(path: &Path, log: &Path, log_file: &File, claim: TimeClaim, output: &mut Output) -> Result<(), Problem> {
+    let TimeClaim {
+        offset,
+        timestamp,
+        before,
+        position,
+    } = claim;
     let shown = absolute(path);
     let shown = shown.display();
     let found = batch_with(log, log_file, position, offset)?;

@@ -17,6 +17,16 @@ struct Sum {
     longest: u32,
 }
 
+/// Throughput and latency of some time span.
+struct Rates {
+    /// Records per second.
+    records: f64,
+    /// Megabytes per second.
+    megabytes: f64,
+    /// Average latency in milliseconds.
+    latency: f64,
+}
+
 impl Sum {
     fn add(&mut self, latency: u32, bytes: u32) {
         self.count += 1;
@@ -26,13 +36,13 @@ impl Sum {
     }
 
     /// Returns records per second, megabytes per second and the average latency.
-    fn rates(&self, since: Timestamp) -> (f64, f64, f64) {
+    fn rates(&self, since: Timestamp) -> Rates {
         let seconds = (system::date() - since) as f64 / 1000.0;
-        (
-            self.count as f64 / seconds,
-            megabytes(self.bytes) / seconds,
-            self.latency as f64 / self.count as f64,
-        )
+        Rates {
+            records: self.count as f64 / seconds,
+            megabytes: megabytes(self.bytes) / seconds,
+            latency: self.latency as f64 / self.count as f64,
+        }
     }
 }
 
@@ -89,7 +99,11 @@ impl Stats {
     }
 
     fn print_window(&self) {
-        let (records, megabytes, latency) = self.window.rates(self.window_began);
+        let Rates {
+            records,
+            megabytes,
+            latency,
+        } = self.window.rates(self.window_began);
         say(format_args!(
             "{} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency.",
             self.window.count,
@@ -101,7 +115,11 @@ impl Stats {
     }
 
     pub fn print_total(&mut self) {
-        let (records, megabytes, latency) = self.all.rates(self.began);
+        let Rates {
+            records,
+            megabytes,
+            latency,
+        } = self.all.rates(self.began);
         self.latencies.sort_unstable();
         let kept = self.latencies.len();
         let percentile = |part: f64| {

@@ -5,14 +5,14 @@ use crate::peers::connection::Connection;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_schema::Message;
+use ottla_schema::api_versions_response::ApiVersion;
 use std::io;
 use std::time::Duration;
 
 /// After an error the connection must not be used again.
 pub struct Link {
     pub connection: Connection,
-    /// API key, first and last version.
-    serves: Vec<(i16, i16, i16)>,
+    serves: Vec<ApiVersion>,
     patience: Duration,
 }
 
@@ -30,11 +30,10 @@ impl Link {
                 .prove(&mut connection, &address.host, settings.connect_patience)
                 .await?;
         }
-        let served = connection.versions(settings.request_patience).await?.api_keys;
-        let serves = served.iter().map(|api| (api.api_key, api.min_version, api.max_version));
+        let serves = connection.versions(settings.request_patience).await?.api_keys;
         Ok(Link {
             connection,
-            serves: serves.collect(),
+            serves,
             patience: settings.request_patience,
         })
     }
@@ -45,9 +44,9 @@ impl Link {
     }
 
     fn common(&self, key: i16, (oldest, newest): (i16, i16)) -> Option<i16> {
-        let (_, first, last) = self.serves.iter().find(|(served, ..)| *served == key)?;
-        let newest = newest.min(*last);
-        (oldest.max(*first) <= newest).then_some(newest)
+        let served = self.serves.iter().find(|api| api.api_key == key)?;
+        let newest = newest.min(served.max_version);
+        (oldest.max(served.min_version) <= newest).then_some(newest)
     }
 
     /// Sends a request. Returns `None` if the broker does not support it.

@@ -213,9 +213,9 @@ impl Printing {
     /// Whether all ends are reached. Compares positions, because the last offsets may hold transaction markers instead of visible records.
     fn has_all(&self, consumer: &Consumer) -> bool {
         let Some(ends) = &self.ends else { return false };
-        let read = consumer.positions().filter(|(topic, index, position)| {
-            let end = ends.get(&TopicPartition::new(*topic, *index));
-            end.is_some_and(|end| position >= end)
+        let read = consumer.positions().filter(|position| {
+            let end = ends.get(&TopicPartition::new(position.topic.as_str(), position.partition));
+            end.is_some_and(|end| position.offset >= *end)
         });
         read.count() >= ends.len()
     }

@@ -34,6 +34,16 @@ pub struct Chunk {
     aborting: Vec<ProducerId>,
 }
 
+/// How far `Chunk::read` has come.
+pub struct ReadProgress {
+    /// Offset of the next record to read.
+    pub position: Offset,
+    /// Number of records that were passed on.
+    pub seen: usize,
+    /// Whether the chunk was read to its end.
+    pub is_all: bool,
+}
+
 impl Chunk {
     pub fn new(
         broker: NodeId,
@@ -58,13 +68,12 @@ impl Chunk {
         batches(&self.records).last().map(|batch| batch.header.next_offset())
     }
 
-    /// Passes the records from `position` on to `visit`, until it returns `false`. Returns the new position, the
-    /// number of records, and whether everything was read.
+    /// Passes the records from `position` on to `visit`, until it returns `false`.
     pub fn read(
         &mut self,
         mut position: Offset,
         visit: &mut dyn FnMut(&Arrived<'_>) -> bool,
-    ) -> Result<(Offset, usize, bool), Failure> {
+    ) -> Result<ReadProgress, Failure> {
         let records = self.records.clone();
         let (mut seen, mut at) = (0, 0);
         for batch in batches(&records) {
@@ -99,11 +108,19 @@ impl Chunk {
             read.map_err(|fault| self.broken(&batch, &fault.to_string()))?;
             if !goes_on {
                 self.records = records.slice(start..);
-                return Ok((position, seen, false));
+                return Ok(ReadProgress {
+                    position,
+                    seen,
+                    is_all: false,
+                });
             }
             position = batch.header.next_offset();
         }
-        Ok((position, seen, true))
+        Ok(ReadProgress {
+            position,
+            seen,
+            is_all: true,
+        })
     }
 
     /// Whether the batch contains records for the application. Control batches and aborted transactions do not.
@@ -170,7 +187,7 @@ mod tests {
             values.push(String::from_utf8_lossy(arrived.record.value.unwrap_or_default()).into_owned());
             values.len() < most
         };
-        let (position, _, is_all) = chunk.read(position, &mut visit).unwrap();
+        let ReadProgress { position, is_all, .. } = chunk.read(position, &mut visit).unwrap();
         (values, position, is_all)
     }
 

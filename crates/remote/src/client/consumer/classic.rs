@@ -123,7 +123,10 @@ impl Member {
         Failure::check(synced.error_code, None)?;
         self.heart = Tasks::new();
         self.heart.spawn(beat(
-            (link, client.another()),
+            Route {
+                link,
+                client: client.another(),
+            },
             self.heartbeat(),
             Arc::clone(&self.settings),
             Arc::clone(&self.polled),
@@ -190,9 +193,16 @@ async fn leave(link: &mut Link, member: &HeartbeatRequest, reason: &str) {
     let _: Option<std::io::Result<LeaveGroupResponse>> = link.ask(&request).await;
 }
 
+/// The way of the heartbeats to the coordinator.
+struct Route {
+    link: Link,
+    /// Finds the coordinator again after it has moved.
+    client: Client,
+}
+
 /// Sends heartbeats until the consumer has to act, for example because of a rebalance.
 async fn beat(
-    (mut link, mut client): (Link, Client),
+    Route { mut link, mut client }: Route,
     request: HeartbeatRequest,
     settings: Arc<Settings>,
     polled: Arc<Mutex<Instant>>,

@@ -1,12 +1,11 @@
 //! Fetches records from one broker, with one request at a time.
 
-use crate::client::consumer::News;
 use crate::client::consumer::settings::Settings;
+use crate::client::consumer::{News, Position};
 use crate::client::link::Link;
-use compact_str::CompactString;
 use ottla_base::config::voters::Address;
 use ottla_base::system::Tasks;
-use ottla_base::types::{NodeId, Offset};
+use ottla_base::types::NodeId;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_schema::fetch_response::FetchResponse;
 use std::io;
@@ -16,19 +15,16 @@ use tokio::sync::mpsc;
 /// Last version of Fetch that contains topic names. Later versions contain topic ids.
 const NEWEST: i16 = 12;
 
-/// Topic, partition, and the first offset to fetch.
-pub type FetchPosition = (CompactString, i32, Offset);
-
 /// Result of a fetch, with the requested positions.
 pub struct Fetched {
     pub broker: NodeId,
-    pub asked: Vec<FetchPosition>,
+    pub asked: Vec<Position>,
     pub answer: io::Result<FetchResponse>,
 }
 
 /// A background task that sends fetch requests to one broker.
 pub struct Fetcher {
-    requests: mpsc::Sender<Vec<FetchPosition>>,
+    requests: mpsc::Sender<Vec<Position>>,
     /// Whether a request is in flight, or its response has not been processed yet.
     pub is_busy: bool,
     _task: Tasks<()>,
@@ -36,7 +32,7 @@ pub struct Fetcher {
 
 impl Fetcher {
     pub fn start(broker: NodeId, address: Address, settings: Arc<Settings>, news: mpsc::Sender<News>) -> Fetcher {
-        let (requests, mut wanted) = mpsc::channel::<Vec<FetchPosition>>(1);
+        let (requests, mut wanted) = mpsc::channel::<Vec<Position>>(1);
         let mut task = Tasks::new();
         task.spawn(async move {
             let mut link = None;
@@ -58,7 +54,7 @@ impl Fetcher {
         }
     }
 
-    pub fn ask(&mut self, wanted: Vec<FetchPosition>) {
+    pub fn ask(&mut self, wanted: Vec<Position>) {
         self.is_busy = self.requests.try_send(wanted).is_ok();
     }
 }
@@ -67,17 +63,22 @@ async fn fetch(
     link: &mut Option<Link>,
     address: &Address,
     settings: &Settings,
-    asked: &[FetchPosition],
+    asked: &[Position],
 ) -> io::Result<FetchResponse> {
     let link = match link {
         Some(link) => link,
         None => link.insert(Link::open(address, &settings.client).await?),
     };
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for (topic, partition, fetch_offset) in asked {
+    for Position {
+        topic,
+        partition,
+        offset,
+    } in asked
+    {
         let partition = FetchPartition {
             partition: *partition,
-            fetch_offset: *fetch_offset,
+            fetch_offset: *offset,
             partition_max_bytes: settings.max_partition_bytes,
             ..FetchPartition::default()
         };

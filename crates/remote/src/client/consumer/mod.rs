@@ -13,7 +13,7 @@ mod reconciling;
 pub mod settings;
 
 use crate::client::Client;
-use crate::client::consumer::chunk::{Arrived, Chunk};
+use crate::client::consumer::chunk::{Arrived, Chunk, ReadProgress};
 use crate::client::consumer::fetcher::{Fetched, Fetcher};
 use crate::client::consumer::member::Member;
 use crate::client::consumer::settings::{Reset, Settings};
@@ -88,6 +88,13 @@ impl Partition {
 pub enum Change {
     Revoked(Vec<(CompactString, i32)>),
     Assigned(Vec<(CompactString, i32)>),
+}
+
+/// The offset of the next record to read or to fetch in a partition.
+pub struct Position {
+    pub topic: CompactString,
+    pub partition: i32,
+    pub offset: Offset,
 }
 
 /// A consumer.
@@ -184,9 +191,15 @@ impl Consumer {
     }
 
     /// Offset of the next record of each partition, as far as it is known.
-    pub fn positions(&self) -> impl Iterator<Item = (&str, i32, Offset)> {
+    pub fn positions(&self) -> impl Iterator<Item = Position> {
         let known = self.partitions.iter();
-        known.filter_map(|partition| Some((partition.topic.as_str(), partition.index, partition.position?)))
+        known.filter_map(|partition| {
+            Some(Position {
+                topic: partition.topic.clone(),
+                partition: partition.index,
+                offset: partition.position?,
+            })
+        })
     }
 
     /// Continues to read this partition at the given offset.
@@ -244,7 +257,7 @@ impl Consumer {
         else {
             return Ok(0);
         };
-        let (position, seen, is_all) = chunk.read(position, visit)?;
+        let ReadProgress { position, seen, is_all } = chunk.read(position, visit)?;
         partition.position = Some(position);
         if !is_all {
             self.chunks.push_front(chunk);
@@ -351,7 +364,11 @@ impl Consumer {
                 .iter()
                 .filter(|partition| partition.leader == Some(*broker) && partition.position.is_some());
             let wanted: Vec<_> = led
-                .map(|partition| (partition.topic.clone(), partition.index, partition.next))
+                .map(|partition| Position {
+                    topic: partition.topic.clone(),
+                    partition: partition.index,
+                    offset: partition.next,
+                })
                 .collect();
             if !wanted.is_empty() {
                 fetcher.ask(wanted);
@@ -380,10 +397,8 @@ impl Consumer {
         Failure::check(answer.error_code, None)?;
         for topic in answer.responses {
             for told in topic.partitions {
-                let asked = |(name, index, _): &&(CompactString, i32, Offset)| {
-                    *name == topic.topic && *index == told.partition_index
-                };
-                if let Some((_, _, offset)) = fetched.asked.iter().find(asked) {
+                let asked = |asked: &&Position| asked.topic == topic.topic && asked.partition == told.partition_index;
+                if let Some(Position { offset, .. }) = fetched.asked.iter().find(asked) {
                     self.take(broker, &topic.topic, *offset, told)?;
                 }
             }

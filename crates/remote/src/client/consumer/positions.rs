@@ -1,5 +1,6 @@
 //! Start positions of a consumer, and its committed offsets.
 
+use crate::client::consumer::Position;
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Start};
 use crate::client::coordinators::is_moving;
@@ -207,11 +208,8 @@ impl Consumer {
     }
 
     /// Commits the current positions for the group, and returns them.
-    pub async fn commit(&mut self) -> Result<Vec<(CompactString, i32, Offset)>, Failure> {
-        let positions = self.partitions.iter();
-        let positions: Vec<_> = positions
-            .filter_map(|partition| Some((partition.topic.clone(), partition.index, partition.position?)))
-            .collect();
+    pub async fn commit(&mut self) -> Result<Vec<Position>, Failure> {
+        let positions: Vec<_> = self.positions().collect();
         let (Some(group), Some(member)) = (self.settings.group.clone(), self.member.as_mut()) else {
             return Ok(positions);
         };
@@ -220,17 +218,17 @@ impl Consumer {
         }
         let (generation, member_id) = member.generation();
         let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (topic, index, position) in &positions {
+        for position in &positions {
             let partition = OffsetCommitRequestPartition {
-                partition_index: *index,
-                committed_offset: *position,
+                partition_index: position.partition,
+                committed_offset: position.offset,
                 committed_metadata: Some(CompactString::default()),
                 ..OffsetCommitRequestPartition::default()
             };
-            match topics.iter_mut().find(|known| known.name == *topic) {
+            match topics.iter_mut().find(|known| known.name == position.topic) {
                 Some(known) => known.partitions.push(partition),
                 None => topics.push(OffsetCommitRequestTopic {
-                    name: topic.clone(),
+                    name: position.topic.clone(),
                     partitions: vec![partition],
                     ..OffsetCommitRequestTopic::default()
                 }),

@@ -4,6 +4,7 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use crate::client::producer::queue::Batch;
 use crate::client::producer::{Delivery, Shared};
+use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system::Instant;
@@ -28,6 +29,14 @@ struct Flying {
     sent: Prefix,
     until: Instant,
     batches: Vec<(usize, Batch)>,
+}
+
+/// A batch with its final result.
+struct SettledBatch {
+    topic: CompactString,
+    partition: i32,
+    batch: Batch,
+    outcome: Result<Offset, Failure>,
 }
 
 /// A broker's answer for a batch.
@@ -229,33 +238,28 @@ impl Sender {
     /// Reports the batches with a final result to the application, and puts the others back for another attempt.
     fn settle(&self, batches: impl Iterator<Item = ((usize, Batch), Said)>) {
         for ((index, batch), said) in batches {
-            let Some((topic, partition, batch, outcome)) = self.judge(index, batch, said) else {
+            let Some(settled) = self.judge(index, batch, said) else {
                 continue;
             };
             (self.shared.on_delivery)(&Delivery {
-                topic: &topic,
-                partition,
-                marks: &batch.marks,
-                outcome,
+                topic: &settled.topic,
+                partition: settled.partition,
+                marks: &settled.batch.marks,
+                outcome: settled.outcome,
             });
             // Release the batch only after the application was told, because a flush waits until all batches are released.
-            self.shared.state.lock().forget(&batch);
+            self.shared.state.lock().forget(&settled.batch);
         }
         self.shared.changed.notify_waiters();
         self.wake.notify_one();
     }
 
-    fn judge(
-        &self,
-        index: usize,
-        mut batch: Batch,
-        said: Said,
-    ) -> Option<(compact_str::CompactString, i32, Batch, Result<Offset, Failure>)> {
+    fn judge(&self, index: usize, mut batch: Batch, said: Said) -> Option<SettledBatch> {
         let settings = &self.shared.settings;
         let mut state = self.shared.state.lock();
         let state = &mut *state;
         let queue = state.queues.get_mut(index)?;
-        let place = (queue.topic.clone(), queue.partition);
+        let (topic, partition) = (queue.topic.clone(), queue.partition);
         let outcome = match said.code {
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(said.base_offset),
             // An earlier batch is missing, so the broker has not stored this one either.
@@ -293,7 +297,12 @@ impl Sender {
         if let Some(queue) = state.queues.get_mut(index) {
             queue.in_flight -= 1;
         }
-        Some((place.0, place.1, batch, outcome))
+        Some(SettledBatch {
+            topic,
+            partition,
+            batch,
+            outcome,
+        })
     }
 }
 
