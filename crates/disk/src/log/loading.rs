@@ -30,6 +30,14 @@ pub trait Catalogue: Sync {
     fn is_replicated(&self, topic: &str, partition: PartitionId) -> bool;
 }
 
+/// A log that could not be loaded.
+#[derive(Debug)]
+pub struct OfflineLog {
+    pub topic: String,
+    pub partition: PartitionId,
+    pub reason: String,
+}
+
 /// Result of opening all logs.
 #[derive(Debug, Default)]
 pub struct LoadReport {
@@ -37,7 +45,7 @@ pub struct LoadReport {
     /// New paths of the folders that belong to no topic of this cluster.
     pub strays: Vec<PathBuf>,
     /// Logs that are offline, each with the reason.
-    pub broken: Vec<(String, PartitionId, String)>,
+    pub broken: Vec<OfflineLog>,
     /// Log dirs that failed while they were read.
     pub failed_dirs: Vec<(PathBuf, String)>,
     /// Logs in which records are missing or damaged.
@@ -300,7 +308,11 @@ impl LogDirs {
                     };
                     table.broken.insert((found.topic.clone(), found.partition), broken);
                 }
-                report.broken.push((found.topic.clone(), found.partition, reason));
+                report.broken.push(OfflineLog {
+                    topic: found.topic.clone(),
+                    partition: found.partition,
+                    reason,
+                });
             }
         }
     }

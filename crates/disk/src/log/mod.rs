@@ -37,7 +37,7 @@ pub use append::{Appended, How};
 pub use cleaner::{Brake, CleanError, CleanReport, CleanerLimits, Dirty};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use keeping::FailedDir;
-pub use loading::{Catalogue, LoadReport, metadata_log_state};
+pub use loading::{Catalogue, LoadReport, OfflineLog, metadata_log_state};
 pub use moving::{Copied, Move};
 pub use open::{Damaged, OpenHow, OpenReport};
 pub use read::{LogSlice, ReadError};

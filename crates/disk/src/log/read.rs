@@ -112,7 +112,15 @@ impl Log {
         if from >= up_to {
             return Ok(nothing);
         }
-        match self.read_in_view(from, up_to, &view, (max_bytes, at_least_one)) {
+        match self.read_in_view(
+            from,
+            up_to,
+            &view,
+            ByteBudget {
+                max_bytes,
+                at_least_one,
+            },
+        ) {
             // Retention may have removed the records meanwhile. It moves the log start offset before it removes any file.
             Err(_) | Ok(None) if from < self.log_start() => Err(ReadError::OutOfRange {
                 log_start: self.log_start(),
@@ -127,7 +135,7 @@ impl Log {
         from: Offset,
         up_to: Offset,
         view: &View,
-        (max_bytes, at_least_one): (u32, bool),
+        budget: ByteBudget,
     ) -> Result<Option<LogSlice>, ReadError> {
         if let (Some(first), Some(limit)) = (view.first, view.limit) {
             let segments = self.segments();
@@ -136,16 +144,12 @@ impl Log {
                 .rev()
                 .find(|segment| segment.base_offset == view.segment)
             {
-                let wanted = ReadLimits {
-                    max_bytes,
-                    at_least_one,
-                    limit,
-                };
+                let wanted = ReadLimits { budget, limit };
                 let range = wanted.range(active, first)?;
                 return Ok(Some(LogSlice::new(range, first.base_offset, segments)));
             }
         }
-        self.read_by_index(from, up_to, view, (max_bytes, at_least_one))
+        self.read_by_index(from, up_to, view, budget)
     }
 
     /// Aborted transactions that may have records in `slice`, which was read from offset `from`. As in Kafka, the range ends at the next entry of the sparse
@@ -200,7 +204,7 @@ impl Log {
         from: Offset,
         up_to: Offset,
         view: &View,
-        (max_bytes, at_least_one): (u32, bool),
+        budget: ByteBudget,
     ) -> Result<Option<LogSlice>, ReadError> {
         let segments = self.segments();
         let first = segment_of(&segments, from);
@@ -229,11 +233,7 @@ impl Log {
             } else {
                 self.position_of(segment, up_to, size)?
             };
-            let wanted = ReadLimits {
-                max_bytes,
-                at_least_one,
-                limit,
-            };
+            let wanted = ReadLimits { budget, limit };
             let range = wanted.range(segment, known(position, &header))?;
             return Ok(Some(LogSlice::new(range, header.base_offset, segments)));
         }
@@ -276,20 +276,26 @@ fn is_damaged(segment: &Segment, offset: Offset) -> bool {
         .any(|damage| (damage.first_offset..damage.next_offset).contains(&offset))
 }
 
-/// Limits of a read within one segment.
-struct ReadLimits {
+/// How much a reader wants. `Log::read` explains the fields.
+#[derive(Clone, Copy)]
+struct ByteBudget {
     max_bytes: u32,
     at_least_one: bool,
+}
+
+/// Limits of a read within one segment.
+struct ReadLimits {
+    budget: ByteBudget,
     limit: u64,
 }
 
 impl ReadLimits {
     fn range(&self, segment: &Arc<Segment>, first: TailPosition) -> io::Result<Option<FileRange>> {
         let first_size = first.batch_end.saturating_sub(first.position);
-        let mut length = u64::from(self.max_bytes);
+        let mut length = u64::from(self.budget.max_bytes);
         if length < first_size {
             // Consumers fail if a response holds no complete batch.
-            length = if self.at_least_one { first_size } else { 0 };
+            length = if self.budget.at_least_one { first_size } else { 0 };
         }
         let mut end = self.limit.min(first.position + length);
         for damage in segment.damage() {

@@ -109,7 +109,8 @@ impl Loaded {
         let snapshots = snapshots::find(&folder)?;
         let mut warnings = Vec::new();
         let (cluster, latest) = latest_snapshot(&folder, &snapshots, &mut warnings);
-        let log = open_log(place, &settings, (&snapshots, latest), now, &mut warnings)?;
+        let oldest = snapshots.first().copied();
+        let log = open_log(place, &settings, SnapshotSpan { oldest, latest }, now, &mut warnings)?;
         Ok(Loaded {
             files: MetadataFiles::new(log, folder, settings, snapshots),
             cluster,
@@ -145,10 +146,17 @@ fn latest_snapshot(
     (Cluster::default(), None)
 }
 
+/// The snapshots that decide where the metadata log begins, and from where it is checked.
+struct SnapshotSpan {
+    oldest: Option<SnapshotId>,
+    /// The latest snapshot that can be read.
+    latest: Option<SnapshotId>,
+}
+
 fn open_log(
     place: LogLocation,
     settings: &StoreSettings,
-    (snapshots, latest): (&BTreeSet<SnapshotId>, Option<SnapshotId>),
+    SnapshotSpan { oldest, latest }: SnapshotSpan,
     now: Timestamp,
     warnings: &mut Vec<String>,
 ) -> Result<Log, StoreError> {
@@ -156,7 +164,7 @@ fn open_log(
     let how = OpenHow {
         clean: false,
         recovery_point: from,
-        log_start: snapshots.first().map_or(0, |oldest| oldest.end_offset),
+        log_start: oldest.map_or(0, |oldest| oldest.end_offset),
         high_watermark: from,
         replicated: false,
         extent_at_stop: None,

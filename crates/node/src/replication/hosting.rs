@@ -148,8 +148,8 @@ impl Hosting {
         for path in &report.strays {
             warn!("{} belongs to no topic of this cluster: renamed", path.display());
         }
-        for (topic, partition, reason) in &report.broken {
-            error!("{topic}-{partition} is offline: {reason}");
+        for log in &report.broken {
+            error!("{}-{} is offline: {}", log.topic, log.partition, log.reason);
         }
         for (path, reason) in &report.failed_dirs {
             error!("log dir {} is offline: {reason}", path.display());
