@@ -11,6 +11,7 @@ mod controller;
 mod coordinator_of_transactions;
 mod damage;
 mod dynamic;
+mod extreme_limits;
 mod failover;
 mod forwarding;
 mod frames;

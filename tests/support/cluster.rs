@@ -29,10 +29,10 @@ pub struct Cluster {
     folder: TestFolder,
     pub controller: Broker,
     brokers: Vec<Option<Broker>>,
-    overrides: Vec<(&'static str, &'static str)>,
+    overrides: Vec<(String, String)>,
 }
 
-fn with(start: Start, overrides: &[(&str, &str)]) -> Start {
+fn with(start: Start, overrides: &[(String, String)]) -> Start {
     overrides
         .iter()
         .fold(start, |start, (key, value)| start.set(key, value))
@@ -40,16 +40,18 @@ fn with(start: Start, overrides: &[(&str, &str)]) -> Start {
 
 impl Cluster {
     /// Starts all nodes. The overrides also apply to the controller, because it decides when a broker session expires.
-    pub fn start(overrides: &[(&'static str, &'static str)]) -> Cluster {
+    pub fn start(overrides: &[(&str, &str)]) -> Cluster {
+        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let overrides: Vec<_> = overrides.iter().map(owned).collect();
         let folder = TestFolder::make();
         roles::format(folder.path(), 100, CLUSTER, &["controller"]);
         let start = roles::controller(folder.path());
-        let controller = with(start, overrides).start();
+        let controller = with(start, &overrides).start();
         let mut cluster = Cluster {
             folder,
             controller,
             brokers: vec![None, None, None],
-            overrides: overrides.to_vec(),
+            overrides,
         };
         for node in 1..=3 {
             let home = cluster.home(node);

@@ -1,0 +1,182 @@
+//! Runs a cluster with every configurable limit at its largest legal value, and with all buffers at their smallest.
+//!
+//! The largest values find overflows and allocations that are sized by a limit. The smallest ones find readers that get
+//! stuck at a batch that is larger than their buffer. The limits are taken from the tables of configuration keys, so a
+//! new one is covered without a change here.
+
+use crate::support::cluster::{Cluster, PATIENCE, led_by, reassign};
+use crate::support::transactional::{Producer, coordinator};
+use ottla_base::config::check::Check;
+use ottla_base::config::key::{Key, Kind};
+use ottla_base::config::keys::broker_keys;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+/// A key whose name contains one of these words is an upper limit, a time limit or the size of a buffer.
+const LIMIT_WORDS: [&str; 7] = [
+    "max",
+    "timeout",
+    "retention",
+    "expiration",
+    "bytes",
+    "size",
+    "segment.ms",
+];
+
+/// Keys that match `LIMIT_WORDS`, but whose largest value tells the cluster to wait for ever.
+const WAITS: [&str; 2] = ["replica.fetch.min.bytes", "group.consumer.max.assignment.interval.ms"];
+
+/// The smallest legal sizes of all buffers that records pass through.
+const SMALLEST_BUFFERS: [(&str, &str); 10] = [
+    ("fetch.max.bytes", "1024"),
+    ("replica.fetch.max.bytes", "0"),
+    ("replica.fetch.response.max.bytes", "0"),
+    ("controller.quorum.fetch.max.bytes", "1"),
+    ("controller.quorum.fetch.snapshot.max.bytes", "1000"),
+    ("metadata.log.max.record.bytes.between.snapshots", "1"),
+    ("offsets.load.buffer.size", "1"),
+    ("transaction.state.log.load.buffer.size", "1"),
+    ("log.cleaner.io.buffer.size", "0"),
+    ("log.index.interval.bytes", "0"),
+];
+
+/// Settings that keep the test short.
+const QUICK: [(&str, &str); 4] = [
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("log.cleaner.backoff.ms", "100"),
+];
+
+/// Length of a line for the console tools. Its batch is just below the default `message.max.bytes`.
+const LINE: usize = 1_000_000;
+/// The longest string that a metadata record can hold.
+const LONGEST_CONFIG: usize = 32_767;
+
+#[test]
+fn a_cluster_works_with_every_limit_at_its_largest_legal_value() {
+    let is_limit = |key: &&Key| LIMIT_WORDS.iter().any(|word| key.name.contains(word)) && !WAITS.contains(&key.name);
+    let largest: Vec<(&str, String)> = broker_keys()
+        .filter(is_limit)
+        .filter_map(|key| Some((key.name, largest_value(key)?.to_string())))
+        .collect();
+    assert!(largest.len() > 100, "only {} limits were found", largest.len());
+    let largest: Vec<_> = largest.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    use_every_part(&largest);
+}
+
+#[test]
+fn a_cluster_works_with_every_buffer_at_its_smallest_legal_size() {
+    use_every_part(&SMALLEST_BUFFERS);
+}
+
+/// `None` if the key is not a whole number.
+fn largest_value(key: &Key) -> Option<i64> {
+    let of_type = match key.kind {
+        Kind::Short => i16::MAX.into(),
+        Kind::Int => i32::MAX.into(),
+        Kind::Long => i64::MAX,
+        _ => return None,
+    };
+    match key.check {
+        Check::Between(_, most) => Some(most),
+        _ => Some(of_type),
+    }
+}
+
+/// Sends large records and large metadata through replication, compaction, coordinators, a restart and the tools.
+fn use_every_part(limits: &[(&str, &str)]) {
+    let mut cluster = Cluster::start(&[limits, &QUICK].concat());
+    cluster.create_topic("t", &[1, 2]);
+    let mut client = cluster.client(1);
+    client.metadata_when(led_by(1)).unwrap();
+    let throttled = vec!["0:9"; LONGEST_CONFIG / 4].join(",");
+    let configs = [
+        ("leader.replication.throttled.replicas", throttled.as_str()),
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("segment.bytes", "1048576"),
+    ];
+    for (key, value) in configs {
+        assert_eq!(client.set_topic_config("t", key, value).unwrap(), 0, "{key}");
+        until(key, || client.topic_config("t", key).unwrap().as_deref() == Some(value));
+    }
+
+    let lines = ["a", "b", "c"].map(|letter| format!("key:{}\n", letter.repeat(LINE)));
+    let keyed = ["--property", "parse.key=true", "--property", "key.separator=:"];
+    run_tool(&cluster, "console-producer", &keyed, &lines.concat());
+    commit_a_transaction(&cluster);
+
+    // Broker 3 must fetch the metadata and the records that it has missed.
+    let (is_clean, said) = cluster.take(3).stop();
+    assert!(is_clean, "{said}");
+    cluster.start_broker(3);
+    reassign(&mut client, "t", &[3, 1]);
+    let mut client = cluster.client(3);
+    let has_moved = |replicas: &[i32]| replicas == [3, 1];
+    let moved = client.metadata_when(|metadata| {
+        let mut topics = metadata
+            .topics
+            .iter()
+            .filter(|topic| topic.name.as_deref() == Some("t"));
+        topics.any(|topic| has_moved(&topic.partitions[0].replica_nodes))
+    });
+    moved.unwrap();
+    let stored = client.topic_config("t", "leader.replication.throttled.replicas");
+    assert!(stored.unwrap() == Some(throttled), "the long config has changed");
+
+    // Compaction removes the first record. The last one is in the active segment, so the second one stays.
+    let first = ["--partition", "0", "--offset", "earliest", "--max-messages", "1"];
+    until("compaction", || {
+        run_tool(&cluster, "console-consumer", &first, "").starts_with('b')
+    });
+    let as_member = ["--group", "readers", "--from-beginning", "--max-messages", "2"];
+    let read = run_tool(&cluster, "console-consumer", &as_member, "");
+    assert!(
+        read == lines[1..].concat().replace("key:", ""),
+        "{} bytes were read",
+        read.len()
+    );
+}
+
+fn commit_a_transaction(cluster: &Cluster) {
+    let node = coordinator(&mut cluster.client(1), "id");
+    let mut coordinator = cluster.client(node);
+    let mut producer = Producer::begin(&mut coordinator, "id");
+    assert_eq!(producer.add(&mut coordinator, "t", 0), 0);
+    let mut leader = cluster.client(1);
+    let (error, offset) = producer.send(&mut leader, 9, "t", 0);
+    assert_eq!(error, 0);
+    assert_eq!(producer.end(&mut coordinator, 3, true), 0);
+    until("the marker", || leader.stable_offset("t", 0).unwrap() > offset);
+}
+
+/// Runs a console tool on the topic, and returns its output.
+fn run_tool(cluster: &Cluster, tool: &str, words: &[&str], input: &str) -> String {
+    let address = format!("127.0.0.1:{}", cluster.broker(1).port);
+    let mut child = Command::new(env!("CARGO_BIN_EXE_ottla"))
+        .args([tool, "--topic", "t", "--bootstrap-server", &address])
+        .args(words)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(
+        output.status.success(),
+        "{tool}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn until(what: &str, mut has_happened: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !has_happened() {
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        std::thread::yield_now();
+    }
+}
