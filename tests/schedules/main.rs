@@ -1,4 +1,4 @@
-//! Finds race conditions: runs the real modules `log`, `replication` and `coordinator` under random thread schedules. shuttle runs all tasks on one
+//! Finds race conditions: runs the real modules `log`, `replication`, `coordinator` and `quorum` under random thread schedules. shuttle runs all tasks on one
 //! thread, and decides at each lock, each atomic and before each change of a file which task continues. A seed determines the schedule.
 //!
 //!     cargo test --features schedules --test schedules                             # the usual number of schedules
@@ -14,6 +14,7 @@ mod pace;
 mod readers;
 mod runs;
 mod scene;
+mod truncations;
 mod writers;
 
 use crate::runs::Extent;
@@ -49,6 +50,11 @@ const MODELS: &[Model] = &[
         name: "writers",
         run: writers::run,
         usual: 2_000,
+    },
+    Model {
+        name: "truncations",
+        run: truncations::run,
+        usual: 500,
     },
 ];
 

@@ -61,7 +61,7 @@ impl Log {
 
     /// Flushes everything below `up_to`. Only other flushes wait for it, not reads or appends.
     pub fn flush(&self, up_to: Offset, now: Timestamp) -> Result<(), Rejection> {
-        self.guarded(self.flush_files(up_to.min(self.end_offset()), now))
+        self.guarded(self.flush_files(up_to, now))
     }
 
     fn flush_files(&self, up_to: Offset, now: Timestamp) -> io::Result<()> {
@@ -71,15 +71,19 @@ impl Log {
             // The operating system reports a failed write only once. A second flush would succeed although data may be lost.
             return Err(io::Error::other("an earlier write has failed"));
         }
-        let from = self.recovery_point();
+        let mut writer = self.writer();
+        let (from, up_to) = (self.recovery_point(), up_to.min(self.end_offset()));
         if up_to > from {
-            let folder_changed = std::mem::take(&mut self.writer().folder_changed);
+            let folder_changed = std::mem::take(&mut writer.folder_changed);
+            writer.flushing_to = up_to;
+            drop(writer);
             if let Err(error) = self.flush_segments(&self.segments(), (from, up_to), folder_changed) {
                 self.writer().folder_changed |= folder_changed;
                 self.may_have_lost_records();
                 return Err(error);
             }
-            self.recovery_point.fetch_max(up_to, Ordering::AcqRel);
+            let writer = self.writer();
+            self.recovery_point.fetch_max(writer.flushing_to, Ordering::AcqRel);
         }
         self.last_flush.store(now, Ordering::Relaxed);
         Ok(())

@@ -138,6 +138,9 @@ pub(crate) struct Writer {
     pub set_aside: Vec<(Timestamp, PathBuf)>,
     /// Whether segments were created or removed since the folder was last flushed.
     pub folder_changed: bool,
+    /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
+    /// records that are appended in place of the removed ones.
+    pub flushing_to: Offset,
 }
 
 /// Initial state of a `Log`, assembled by `create` and `open`.
@@ -231,6 +234,7 @@ impl Log {
             last_snapshot: from.last_snapshot,
             set_aside: Vec::new(),
             folder_changed: true,
+            flushing_to: from.recovery_point,
         };
         let dir = place.kept.as_ref().and_then(|kept| kept.dir.upgrade());
         let extent = dir.and_then(|dir| dir.extents.claim(place.topic_id, place.partition));

@@ -82,7 +82,8 @@ impl Log {
     }
 
     /// Lowers the recovery point before flushed records are removed. Otherwise a crash halfway would look like a loss.
-    fn forget_flushed(&self, from: Offset) -> io::Result<()> {
+    fn forget_flushed(&self, writer: &mut Writer, from: Offset) -> io::Result<()> {
+        writer.flushing_to = writer.flushing_to.min(from);
         // Lowered in memory first, because the checkpoint is also written periodically.
         self.recovery_point.fetch_min(from, Ordering::AcqRel);
         self.in_checkpoint(|dir, log| dir.lower_recovery_point(log, from))
@@ -105,7 +106,6 @@ impl Log {
     }
 
     fn cut_end(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> io::Result<()> {
-        self.forget_flushed(offset)?;
         let segments = self.segments();
         let kept = segments.partition_point(|segment| segment.base_offset <= offset).max(1);
         let Some(last) = segments.get(kept - 1) else {
@@ -120,6 +120,8 @@ impl Log {
             Some((position, header)) => (position, header.base_offset.min(offset)),
             None => (last.size(), offset),
         };
+        // The whole batch goes if `offset` lies inside it.
+        self.forget_flushed(writer, end)?;
         // Damage that covers removed offsets is cut off, too.
         let damaged = last.damage().into_iter().filter(|damage| damage.next_offset > offset);
         let position = damaged.map(|damage| damage.from).fold(position, u64::min);
@@ -167,7 +169,7 @@ impl Log {
     }
 
     pub(crate) fn start_over(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> io::Result<()> {
-        self.forget_flushed(offset)?;
+        self.forget_flushed(writer, offset)?;
         self.forget_extent();
         let segments = self.segments();
         // A replica that was just created has no records that could reappear, so no flush is needed.

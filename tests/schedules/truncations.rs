@@ -1,0 +1,53 @@
+//! Races the flush of closed segments with a follower that truncates its log and appends other records.
+//!
+//! The recovery point must never cover records that were appended after the last flush began. A start after a power
+//! failure does not check anything below it, so a lost page there would go unnoticed.
+
+use crate::scene::{NOW, Scene};
+use ottla_base::record::compress::Compression;
+use ottla_base::record::{BatchBuilder, BatchSpec};
+use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_disk::log::{Log, LogSettings};
+use shuttle::rand::{Rng, thread_rng};
+
+/// The log end offset before the truncation, and again after it.
+const END: Offset = 8;
+/// The offset from which the new leader has other records.
+const DIVERGES: Offset = 3;
+
+pub fn run(scene: &Scene) {
+    let settings = LogSettings {
+        segment_bytes: 200,
+        index_bytes: 1_200,
+        ..LogSettings::default()
+    };
+    let log = scene.partition(1, settings).log();
+    append(&log, 0);
+    let flushed = log.clone();
+    let flusher = shuttle::thread::spawn(move || flushed.flush(END, NOW).expect("a log that works"));
+    if thread_rng().r#gen() {
+        log.truncate_to(DIVERGES, NOW).expect("a log that works");
+    } else {
+        log.truncate_fully_and_start_at(DIVERGES, NOW)
+            .expect("a log that works");
+    }
+    flusher.join().expect("the flush ends");
+    // The flush has ended, so it cannot have covered these records.
+    append(&log, 1);
+    let flushed = log.recovery_point();
+    assert!(flushed <= DIVERGES, "records up to {flushed} count as flushed");
+}
+
+/// Appends records of one leader epoch until the log ends at `END`.
+fn append(log: &Log, leader_epoch: LeaderEpoch) {
+    for base_offset in log.end_offset()..END {
+        let mut batch = BatchBuilder::new(BatchSpec {
+            base_offset,
+            leader_epoch,
+            ..BatchSpec::default()
+        });
+        batch.push(NOW, Some(b"k"), Some(b"v"), &[]);
+        let appended = log.append_as_follower(&batch.finish(Compression::NONE), leader_epoch, NOW);
+        appended.expect("a log that works");
+    }
+}
