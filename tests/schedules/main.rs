@@ -9,6 +9,7 @@
 
 mod chance;
 mod commits;
+mod decisions;
 mod elections;
 mod pace;
 mod readers;
@@ -54,6 +55,11 @@ const MODELS: &[Model] = &[
     Model {
         name: "truncations",
         run: truncations::run,
+        usual: 500,
+    },
+    Model {
+        name: "decisions",
+        run: decisions::run,
         usual: 500,
     },
 ];

@@ -41,13 +41,7 @@ pub use portable::portable_io;
 pub use real::*;
 // These names take precedence over the same names in `real`.
 #[cfg(feature = "schedules")]
-pub use scheduled::Home;
-#[cfg(feature = "schedules")]
-pub use scheduled::JoinHandle;
-#[cfg(feature = "schedules")]
-pub use scheduled::spawn;
-#[cfg(feature = "schedules")]
-pub use scheduled::spawn_blocking;
+pub use scheduled::{Home, JoinHandle, Worker, spawn, spawn_blocking};
 pub use scratch::Scratch;
 pub use shared_cells::SharedCells;
 #[cfg(feature = "simulation")]

@@ -2,10 +2,14 @@
 //! thread. It decides at each lock, at each atomic access and before each change of a file which task continues. A
 //! seed gives one schedule (`tests/schedules/`).
 
+use crate::system::Next;
 use std::any::Any;
-use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::{fmt, io};
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 
 /// Handle to wait for a task.
 pub struct JoinHandle<T>(shuttle::future::JoinHandle<T>);
@@ -71,5 +75,42 @@ impl Home {
 
     pub fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         spawn(task)
+    }
+}
+
+/// A task that repeats a step, in place of the thread that a real `Worker` has.
+pub struct Worker {
+    woken: Arc<Notify>,
+    ended: watch::Receiver<()>,
+}
+
+impl Worker {
+    pub fn start(_name: &str, step: impl FnMut() -> Next + Send + 'static) -> io::Result<Worker> {
+        let (end, ended) = watch::channel(());
+        let woken = Arc::new(Notify::new());
+        let wakes = woken.clone();
+        spawn(async move {
+            // Declared first, so that it is dropped after everything that `step` owns.
+            let _end = end;
+            let mut step = step;
+            loop {
+                match step() {
+                    Next::After(time) => drop(timeout(time, wakes.notified()).await),
+                    Next::WhenWoken => wakes.notified().await,
+                    Next::Ends => return,
+                }
+            }
+        });
+        Ok(Worker { woken, ended })
+    }
+
+    pub fn wake(&self) {
+        self.woken.notify_one();
+    }
+
+    /// Resolves after the last step.
+    pub async fn ended(&self) {
+        let mut ended = self.ended.clone();
+        while ended.changed().await.is_ok() {}
     }
 }

@@ -386,6 +386,12 @@ impl QuorumHandle {
         self.0.lock().committed.clone()
     }
 
+    /// The offset up to which the log is really on disk. Tests compare it with what clients and followers were told.
+    #[cfg(feature = "schedules")]
+    pub fn flushed_end(&self) -> Offset {
+        self.0.store.log().recovery_point()
+    }
+
     pub fn status(&self) -> QuorumStatus {
         let high_watermark = *self.0.high_watermark.borrow();
         let (news_end, commit_ms) = {
