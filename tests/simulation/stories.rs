@@ -3,11 +3,12 @@
 use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
-use crate::cluster::{Cluster, Shape};
+use crate::cluster::{CONTROLLER, Cluster, Shape, brokers};
 use crate::committers::Committer;
 use crate::damage::{Damage, PAGE, lose_changed_page, lose_page_within_tail, take_copy};
 use crate::history::History;
 use crate::readers::read_all;
+use crate::replicas;
 use crate::topics;
 use crate::topics::{LATEST, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
@@ -29,7 +30,7 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 12] = [
+pub static ALL: [Story; 13] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -79,6 +80,11 @@ pub static ALL: [Story; 12] = [
         name: "transaction-left-alone",
         shape: Shape::Cluster,
         tell: |stage| Box::pin(transaction_left_alone(stage)),
+    },
+    Story {
+        name: "early-coordinator",
+        shape: Shape::Cluster,
+        tell: |stage| Box::pin(early_coordinator(stage)),
     },
     Story {
         name: "lost-marker",
@@ -327,6 +333,38 @@ async fn transaction_left_alone(stage: &Stage) {
     stage.cluster.start(3);
     for partition in PARTS.all_partitions() {
         stage.judge(partition).await;
+    }
+}
+
+/// A transaction coordinator loses its last records in a power failure, and is back before the controller has noticed.
+/// A transaction has timed out meanwhile, but the broker must not abort it in its old leader epoch.
+async fn early_coordinator(stage: &Stage) {
+    let desert = async |name: String, timeout| {
+        let history = stage.history.clone();
+        Transactional { name, history }.desert(timeout).await;
+    };
+    desert("first".into(), PATIENCE).await;
+    stage.let_lead(1).await;
+    desert("early".into(), Duration::from_secs(3)).await;
+    take_copy(&stage.cluster, 1).await.expect("a copy");
+    // Enough transactional ids to reach both partitions of `__transaction_state`.
+    for number in 0..4 {
+        desert(format!("lost-{number}"), PATIENCE).await;
+    }
+    stage.cluster.kill(CONTROLLER).await;
+    stage.cluster.kill(1).await;
+    disk::note_loss(1);
+    stage.damage(Damage::OldPartitions, 1, "__transaction_state");
+    sleep(Duration::from_secs(3)).await;
+    stage.cluster.start(CONTROLLER);
+    stage.cluster.start(1);
+    sleep(Duration::from_secs(10)).await;
+    stage.let_lead(1).await;
+    for node in brokers() {
+        stage.cluster.kill(*node).await;
+    }
+    for folder in ["__transaction_state-0", "__transaction_state-1"] {
+        replicas::compare(&stage.cluster, folder, true, &stage.history);
     }
 }
 

@@ -278,10 +278,10 @@ impl Broker {
             services.metadata.published.clone(),
         );
         let lifecycle = lifecycle.await.map_err(|refused| refusal(refused, &config, services))?;
-        observing.hosts().await?;
+        observing.hosts(lifecycle.broker_epoch()).await?;
         let hanging = chores::hanging(services).find();
         let lifecycle = Arc::new(lifecycle);
-        join(&lifecycle, &request.log_dirs, services, fetchers).await?;
+        join(&lifecycle, &request.log_dirs, services, fetchers).await;
         // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as they can connect.
         let serves = |image: &Image| image.broker(config.node_id).filter(|broker| !broker.fenced).map(drop);
         if !lifecycle.ready().await || services.metadata.published.wait_until(serves).await.is_none() {
@@ -336,24 +336,13 @@ fn name_unserved_features(services: &Services, image: &Image) {
 }
 
 /// Reports failed and cordoned log dirs to the controller, and starts to replicate from other brokers. `log_dirs` are the ids that were registered.
-async fn join(
-    lifecycle: &Lifecycle,
-    log_dirs: &[Uuid],
-    services: &Services,
-    fetchers: &Fetchers,
-) -> Result<(), Failure> {
+async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fetchers: &Fetchers) {
     // The next heartbeat reports them to the controller. The start does not wait for it.
     let failed = registering::failed_since(log_dirs, services);
     if !failed.is_empty() {
         drop(lifecycle.directories_failed(&failed));
     }
     lifecycle.directories_cordoned(services.partitions.hosting.dirs.cordoned_ids());
-    // A follower with missing records reports them to its leader only if it cannot be elected. That depends on how the controller has handled this
-    // registration, so the metadata must include the registration first. The broker epoch is the offset of that record.
-    if !services.metadata.published.wait_for(lifecycle.broker_epoch()).await {
-        return Err("the metadata log ended before this broker was ready".into());
-    }
-    services.partitions.hosting.joined(&services.metadata.image());
     fetchers.begin(lifecycle.shared_epoch());
     placing::tell_before_leading(
         &services.partitions.hosting,
@@ -361,7 +350,6 @@ async fn join(
         &*services.controller.channel,
     )
     .await;
-    Ok(())
 }
 
 /// Why this broker cannot join, and what to do about it.

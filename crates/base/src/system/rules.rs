@@ -26,6 +26,8 @@ pub enum Rule {
     CopyDoubtful,
     /// Records that a follower has truncated do not return after a power failure.
     FlushCuts,
+    /// A restarted broker leads no partition before the metadata includes its new registration.
+    RegisterFirst,
 }
 
 #[cfg(not(any(feature = "simulation", feature = "schedules")))]

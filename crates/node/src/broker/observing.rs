@@ -1,4 +1,5 @@
-//! Applies the metadata log to this broker: from its start on, and to its partitions once their logs are open.
+//! Applies the metadata log to this broker: from its start on, and to its partitions once their logs are open
+//! and the broker is registered.
 //!
 //! Opening the logs may take long after a crash. Meanwhile the broker is already registered with the controller, and a controller in the same process
 //! serves the other brokers.
@@ -6,14 +7,16 @@
 use crate::broker::Failure;
 use crate::broker::changes::Changed;
 use crate::fetcher::Fetchers;
-use crate::quorum::observer::Observer;
+use crate::quorum::observer::{Observer, Published};
 use crate::services::Services;
 use ottla_base::critical_task;
 use ottla_base::system;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::Offset;
 use ottla_decisions::metadata::Image;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::warn;
@@ -25,20 +28,31 @@ const PROGRESS: Duration = Duration::from_secs(10);
 pub struct Observing {
     task: JoinHandle<()>,
     hosting: oneshot::Receiver<Result<(), Failure>>,
+    /// The offset of this broker's registration in the metadata log, once the controller has accepted it.
+    registered: watch::Sender<Option<Offset>>,
 }
 
 impl Observing {
     /// `image`: the state of the cluster when the logs are opened. It decides which partition folders belong to this broker.
     pub fn start(observer: Observer, services: Arc<Services>, fetchers: Arc<Fetchers>, image: Arc<Image>) -> Observing {
         let (told, hosting) = oneshot::channel();
+        let (registered, registration) = watch::channel(None);
         let listener = Arc::new(Changed::new(services.clone(), fetchers));
-        let following = observe(observer, services, listener, image, told);
+        let published = services.metadata.published.clone();
+        let preparing = prepare(services, image, registration);
+        let following = async move { observe(observer, listener, &published, preparing, told).await };
         let task = critical_task::spawn("following the metadata", following);
-        Observing { task, hosting }
+        Observing {
+            task,
+            hosting,
+            registered,
+        }
     }
 
-    /// Resolves once the logs are open and each partition has its role.
-    pub async fn hosts(&mut self) -> Result<(), Failure> {
+    /// Resolves once the logs are open and each partition has its role. `broker_epoch` is the offset of this broker's
+    /// registration.
+    pub async fn hosts(&mut self, broker_epoch: Offset) -> Result<(), Failure> {
+        self.registered.send_replace(Some(broker_epoch));
         let ended = || Err("the metadata log ended before the logs were open".into());
         (&mut self.hosting).await.unwrap_or_else(|_| ended())
     }
@@ -50,15 +64,14 @@ impl Observing {
 
 async fn observe(
     mut observer: Observer,
-    services: Arc<Services>,
     listener: Arc<Changed>,
-    image: Arc<Image>,
+    published: &Published,
+    preparing: impl Future<Output = Result<(), Failure>>,
     told: oneshot::Sender<Result<(), Failure>>,
 ) {
-    let published = services.metadata.published.clone();
-    let (mut opened, opening) = (Ok(()), open_logs(&services, &image));
-    let opening = async { opened = opening.await };
-    let goes_on = observer.run_until(listener.clone(), &published, opening).await;
+    let mut opened = Ok(());
+    let opening = async { opened = preparing.await };
+    let goes_on = observer.run_until(listener.clone(), published, opening).await;
     if opened.is_err() {
         // The receiver is gone if the node was told to stop.
         let _ = told.send(opened);
@@ -72,14 +85,38 @@ async fn observe(
         std::future::pending().await
     };
     listener.host();
-    observer.run_until(listener, &published, told).await;
+    observer.run_until(listener, published, told).await;
+}
+
+/// Resolves when the partitions may get their roles: the logs are open, and the metadata includes the registration.
+///
+/// Older metadata may still name this broker as a leader, although it has lost records in a crash. Its coordinators
+/// would then write other records at the same offsets and in the same leader epoch, and no follower could tell.
+async fn prepare(
+    services: Arc<Services>,
+    image: Arc<Image>,
+    mut registration: watch::Receiver<Option<Offset>>,
+) -> Result<(), Failure> {
+    if !services.metadata.config().roles.broker {
+        return Ok(());
+    }
+    open_logs(&services, &image).await?;
+    if !holds(Rule::RegisterFirst) {
+        return Ok(());
+    }
+    let registered = registration
+        .wait_for(Option::is_some)
+        .await
+        .ok()
+        .and_then(|offset| *offset);
+    match registered {
+        Some(offset) if services.metadata.published.wait_for(offset).await => Ok(()),
+        _ => Err("the node stopped before this broker was registered".into()),
+    }
 }
 
 /// Opens all existing logs of this broker, and logs the progress.
 async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), Failure> {
-    if !services.metadata.config().roles.broker {
-        return Ok(());
-    }
     let (loading, image) = (services.clone(), image.clone());
     let load = move || {
         let (config, now) = (loading.metadata.config(), loading.process.clock.now());

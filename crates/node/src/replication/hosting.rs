@@ -17,7 +17,6 @@ use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, LoadReport, LogDirs,
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 use tracing::{error, warn};
 
@@ -37,7 +36,6 @@ pub struct Hosting {
     /// Notified when logs must be created in the background, or when the controller must learn the log dirs of replicas.
     pub planned: Notify,
     pub placements: Arc<Placements>,
-    has_joined: AtomicBool,
 }
 
 /// Log settings by topic. Topics without configs of their own share one object.
@@ -120,7 +118,6 @@ impl Hosting {
             brokers,
             planned: Notify::new(),
             placements,
-            has_joined: AtomicBool::new(false),
         }
     }
 
@@ -191,12 +188,6 @@ impl Hosting {
         self.dirs.get(topic, index).is_some() || self.dirs.is_broken(topic, index)
     }
 
-    /// Call this when the metadata includes this broker's registration. Older metadata may still show the replicas' state before the start.
-    pub fn joined(&self, image: &Image) {
-        self.has_joined.store(true, Ordering::Release);
-        self.follow_losses(image);
-    }
-
     /// Checks all replicas that lack records.
     pub fn follow_losses(&self, image: &Image) {
         for (topic_id, index) in self.placements.lacking() {
@@ -211,7 +202,7 @@ impl Hosting {
     /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile.
     fn follow_loss(&self, image: &Image, topic: &Topic, known: &metadata::Partition) {
         let replica = (topic.id, known.index);
-        if !self.has_joined.load(Ordering::Acquire) || !self.placements.lacks(&replica) {
+        if !self.placements.lacks(&replica) {
             return;
         }
         let is_registered = |broker| image.broker(broker).is_some();
@@ -254,7 +245,8 @@ impl Hosting {
         }
     }
 
-    /// Applies the changes between two metadata images.
+    /// Applies the changes between two metadata images. The image must include this broker's registration, because
+    /// older ones show its replicas as they were before the start.
     pub fn apply(&self, image: &Image, changes: &Changes, live: &LiveConfig, now: Timestamp) {
         for topic in &changes.topics_deleted {
             let partitions = topic.partitions().iter();

@@ -6,7 +6,7 @@ use ottla_disk::log::FilePool;
 use ottla_schema::partition_record::PartitionRecord;
 use ottla_schema::register_broker_record::RegisterBrokerRecord;
 use ottla_schema::topic_record::TopicRecord;
-use std::sync::atomic::AtomicU8;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 const NODE: NodeId = 1;
@@ -32,7 +32,6 @@ impl Broker {
         let (image, changes) = cluster(directory);
         hosting.load(&image, &config, 0);
         hosting.apply(&image, &changes, &LiveConfig::new(config), 0);
-        hosting.joined(&image);
         hosting.planned.notify_one();
         Broker { hosting }
     }
