@@ -24,7 +24,11 @@ const RULES: [&str; 10] = [
     "CopyDoubtful",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 2] = [("FlushCuts", "replaced-record"), ("RegisterFirst", "early-coordinator")];
+const RULES_OF_STORIES: [(&str, &str); 3] = [
+    ("FlushCuts", "replaced-record"),
+    ("RegisterFirst", "early-coordinator"),
+    ("CopyCompacted", "marker-compacted-away"),
+];
 /// A switched-off rule must cause a failure within this many seeds.
 const NOTICED_WITHIN: u64 = 400;
 

@@ -30,7 +30,7 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 13] = [
+pub static ALL: [Story; 14] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -85,6 +85,11 @@ pub static ALL: [Story; 13] = [
         name: "early-coordinator",
         shape: Shape::Cluster,
         tell: |stage| Box::pin(early_coordinator(stage)),
+    },
+    Story {
+        name: "marker-compacted-away",
+        shape: Shape::Cluster,
+        tell: |stage| Box::pin(marker_compacted_away(stage)),
     },
     Story {
         name: "lost-marker",
@@ -365,6 +370,30 @@ async fn early_coordinator(stage: &Stage) {
     }
     for folder in ["__transaction_state-0", "__transaction_state-1"] {
         replicas::compare(&stage.cluster, folder, true, &stage.history);
+    }
+}
+
+/// A follower has the record of an open transaction. It stays away until the leader has aborted the transaction and
+/// compacted its marker.
+async fn marker_compacted_away(stage: &Stage) {
+    stage.let_lead(1).await;
+    desert(stage, Duration::from_secs(3)).await;
+    stage.cluster.stop(3).await;
+    // Twice as long as `delete.retention.ms`. The new records make the logs roll.
+    for _ in 0..20 {
+        for partition in PARTS.all_partitions() {
+            stage.write(partition, 5).await;
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+        let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+        if read.is_ok_and(|all| all.values().any(|value| value.starts_with("deserter"))) {
+            stage.history.wrong(format_args!("{partition} shows an aborted record"));
+        }
     }
 }
 

@@ -28,6 +28,8 @@ pub enum Rule {
     FlushCuts,
     /// A restarted broker leads no partition before the metadata includes its new registration.
     RegisterFirst,
+    /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.
+    CopyCompacted,
 }
 
 #[cfg(not(any(feature = "simulation", feature = "schedules")))]

@@ -21,6 +21,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::clock::ClockStep;
 use ottla_base::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_base::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
@@ -545,12 +546,12 @@ impl Log {
         self.holds_transactions.load(Ordering::Acquire)
     }
 
-    /// Largest timestamp of the batch that holds this offset, or of the next batch if none does.
-    pub fn timestamp_at(&self, offset: Offset) -> Option<Timestamp> {
+    /// Header of the batch that holds this offset, or of the next batch in the same segment if none does.
+    pub fn header_at(&self, offset: Offset) -> Option<BatchHeader> {
         let segments = self.segments();
         let segment = segments.get(segment_of(&segments, offset))?;
         let found = segment.locate(offset, segment.size()).ok().flatten();
-        found.map(|(_, header)| header.max_timestamp)
+        found.map(|(_, header)| header)
     }
 
     /// First offsets and producers of all open transactions.

@@ -158,7 +158,9 @@ impl Hanging {
             partition: open.index,
             // In a replicated partition, the last marker may have been written by a broker with another clock, so its timestamp cannot be compared.
             last_marker: producer.last_marker.filter(|_| is_only_here),
-            began: log.timestamp_at(open.first_offset).unwrap_or(NO_TIMESTAMP),
+            began: log
+                .header_at(open.first_offset)
+                .map_or(NO_TIMESTAMP, |first| first.max_timestamp),
         };
         let (commit, epoch) = match self.transactions.fate(&image, &unended).await {
             Ok(Fate::Ended { commit, epoch }) => (commit, epoch),

@@ -216,7 +216,7 @@ impl Fetcher {
                 if throttle.concerns(key.0, key.1) {
                     throttle.copied(fetched.records.len() as u64, self.now());
                 }
-                if fetched.records.is_empty() || standing.end > asked.standing.end {
+                if fetched.records.is_empty() || standing.end != asked.standing.end {
                     Ok(standing)
                 } else {
                     Err(Rejection::new(

@@ -7,8 +7,15 @@ use crate::replication::partition::{Held, Partition};
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use ottla_disk::log::Log;
+use ottla_disk::log::Missed;
+use std::sync::atomic::Ordering;
+use tracing::warn;
+
+/// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's own
+/// log has records of a transaction whose marker is empty.
+const MOST_COPIES: u32 = 3;
 
 /// Progress of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +53,15 @@ impl Partition {
     /// Appends new records, then takes over the high watermark and the log start offset.
     pub fn append_fetched(&self, epoch: LeaderEpoch, fetched: &Fetched, now: Timestamp) -> Result<Standing, Rejection> {
         let mut seen = false;
-        let standing = self.change(epoch, now, |log| {
+        let standing = self.change(epoch, now, |held| {
+            let log = &held.log;
+            if self.must_copy_anew(held, fetched, now) {
+                warn!(
+                    "{}-{}: the leader has compacted records that this replica never got; it is copied again",
+                    self.topic, self.index
+                );
+                return may_take_long(|| log.truncate_fully_and_start_at(fetched.log_start, now));
+            }
             let appended = if fetched.records.is_empty() {
                 None
             } else {
@@ -59,7 +74,11 @@ impl Partition {
                 may_take_long(|| log.flush(last + 1, now))?;
             }
             let before = log.high_watermark();
-            seen = log.advance_high_watermark(fetched.high_watermark) > before;
+            let committed = log.advance_high_watermark(fetched.high_watermark);
+            seen = committed > before;
+            if committed >= fetched.high_watermark {
+                self.copies_begun.store(0, Ordering::Relaxed);
+            }
             log.advance_log_start(fetched.log_start)
         })?;
         if seen {
@@ -68,9 +87,29 @@ impl Partition {
         Ok(standing)
     }
 
+    /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
+    fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> bool {
+        // A replica that may be elected has all committed records, and compaction removes no others.
+        if held.may_be_elected || fetched.records.is_empty() || !holds(Rule::CopyCompacted) {
+            return false;
+        }
+        let log = &held.log;
+        if log.log_start() == log.end_offset() {
+            self.copies_begun.fetch_add(1, Ordering::Relaxed);
+            return false;
+        }
+        let copies = self.copies_begun.load(Ordering::Relaxed);
+        match log.missed_in(&fetched.records, now) {
+            Missed::Nothing => false,
+            // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
+            Missed::Perhaps => copies == 0,
+            Missed::Outcome => copies < MOST_COPIES,
+        }
+    }
+
     /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require more.
     pub fn cut_diverging(&self, epoch: LeaderEpoch, theirs: Diverging, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |log| {
+        self.change(epoch, now, |Held { log, .. }| {
             let own = log.epoch_end_offset(theirs.epoch);
             let at = parting(own, theirs).min(log.end_offset());
             log.truncate_to(at, now)
@@ -84,12 +123,12 @@ impl Partition {
 
     /// Truncates the log to `offset`.
     pub fn cut(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |log| log.truncate_to(offset, now))
+        self.change(epoch, now, |held| held.log.truncate_to(offset, now))
     }
 
     /// Removes all records, because the leader's log begins after the end of this one.
     pub fn start_over(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |log| log.truncate_fully_and_start_at(offset, now))
+        self.change(epoch, now, |held| held.log.truncate_fully_and_start_at(offset, now))
     }
 
     /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated first, so that they are copied again.
@@ -97,7 +136,7 @@ impl Partition {
         &self,
         epoch: LeaderEpoch,
         now: Timestamp,
-        act: impl FnOnce(&Log) -> Result<(), Rejection>,
+        act: impl FnOnce(&Held) -> Result<(), Rejection>,
     ) -> Result<Standing, Rejection> {
         self.follow(epoch, |held| {
             if must_wait(held) {
@@ -106,7 +145,7 @@ impl Partition {
                 return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
             }
             held.log.copy_again(now)?;
-            act(&held.log)
+            act(held)
         })
     }
 
@@ -168,7 +207,7 @@ mod tests {
     use ottla_base::types::{NodeId, Uuid};
     use ottla_decisions::metadata;
     use ottla_decisions::metadata::directory;
-    use ottla_disk::log::LogLocation;
+    use ottla_disk::log::{Log, LogLocation, LogSettings};
     use std::sync::Arc;
 
     const OWN: NodeId = 1;
@@ -219,6 +258,49 @@ mod tests {
             let standing = partition.standing(1).unwrap();
             assert_eq!((standing.end, standing.is_to_be_cut), (5, false), "{case}");
             assert_eq!(partition.log().end_offset(), kept, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_once() {
+        const RETENTION_MS: Timestamp = 1_000;
+        let fetched = |base_offset, high_watermark| {
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset,
+                ..BatchSpec::default()
+            });
+            batch.push(0, Some(b"key"), Some(b"value"), &[]);
+            Fetched {
+                records: batch.finish(Compression::NONE),
+                high_watermark,
+                log_start: 0,
+            }
+        };
+        for (case, next, now, isr, end) in [
+            ("no gap", 1, RETENTION_MS, vec![LEADER], 2),
+            ("a gap of recent records", 5, RETENTION_MS - 1, vec![LEADER], 6),
+            ("a gap of old records", 5, RETENTION_MS, vec![LEADER], 0),
+            ("it may be elected", 5, RETENTION_MS, vec![LEADER, OWN], 6),
+        ] {
+            let folder = Scratch::make().unwrap();
+            let mut settings = LogSettings::default();
+            (settings.batches.compacted, settings.delete_retention_ms) = (true, RETENTION_MS);
+            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+            let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+            let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+            let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+            partition.follow_metadata(&metadata::Partition {
+                leader: LEADER,
+                leader_epoch: 1,
+                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr)
+            });
+            partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
+            let standing = partition.append_fetched(1, &fetched(next, 10), now).unwrap();
+            assert_eq!(standing.end, end, "{case}");
+            if end == 0 {
+                let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 10), now).unwrap().end);
+                assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
+            }
         }
     }
 

@@ -20,6 +20,7 @@ use ottla_disk::log::{How, Log, LogSettings, Proof, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -33,6 +34,8 @@ pub struct Partition {
     pub(super) waiters: Waiters,
     /// Fetches of followers that wait for new records.
     followers_waiting: Waiters,
+    /// How often this follower has begun with an empty log since it last caught up with the leader.
+    pub(super) copies_begun: AtomicU32,
 }
 
 /// State under one lock. Appends wait while the leadership or the log changes.
@@ -120,6 +123,7 @@ impl Partition {
             held: RwLock::new(held),
             waiters: Waiters::default(),
             followers_waiting: Waiters::default(),
+            copies_begun: AtomicU32::new(0),
         }
     }
 

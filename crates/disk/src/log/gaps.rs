@@ -1,0 +1,50 @@
+//! Finds out whether a follower has missed something that compaction has already removed from the leader's log.
+//!
+//! Tombstones and transaction markers are kept only for `delete.retention.ms`. A follower that was away for longer still
+//! has the records that they ended. If it just continued, deleted keys and aborted records would return when it leads.
+
+use crate::log::replica::Log;
+use ottla_base::record::batch::batches;
+use ottla_base::record::header::BatchHeader;
+use ottla_base::types::Timestamp;
+
+/// What is missing in fetched records that a log needs, because it ends records that the log already has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Missed {
+    Nothing,
+    /// Records were removed that are old enough to have been tombstones or markers.
+    Perhaps,
+    /// A transaction is open in this log, and its marker no longer says whether it was committed.
+    Outcome,
+}
+
+impl Log {
+    /// Looks at batches from the leader before they are appended.
+    pub fn missed_in(&self, records: &[u8], now: Timestamp) -> Missed {
+        let settings = self.settings();
+        if !settings.batches.compacted {
+            return Missed::Nothing;
+        }
+        let expired = now.saturating_sub(settings.delete_retention_ms);
+        let mut missed = Missed::Nothing;
+        let mut previous: Option<BatchHeader> = None;
+        for header in batches(records).map(|batch| batch.header) {
+            let is_open = || {
+                self.producer(header.producer_id)
+                    .and_then(|known| known.txn_first_offset)
+            };
+            if header.is_control() && header.count == 0 && is_open().is_some() {
+                return Missed::Outcome;
+            }
+            let expected = previous.map_or_else(|| self.end_offset(), |previous| previous.next_offset());
+            let lacks_records = header.base_offset > expected || header.count <= header.last_offset_delta;
+            // The removed records were written after the previous batch, so they cannot have expired before it.
+            let before = || previous.or_else(|| self.header_at(expected - 1));
+            if lacks_records && before().is_none_or(|before| before.max_timestamp <= expired) {
+                missed = Missed::Perhaps;
+            }
+            previous = Some(header);
+        }
+        missed
+    }
+}
