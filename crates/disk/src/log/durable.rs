@@ -102,11 +102,12 @@ impl Log {
             }
             // The active segment may be closed without another record. Then no later flush would cover its transaction index.
             let flushed = segment.flush().and_then(|()| {
-                if index + 1 < segments.len() {
-                    segment.flush_indexes()
-                } else {
-                    segment.txn_index.file.flush()
-                }
+                let Some(next) = segments.get(index + 1) else {
+                    return segment.txn_index.file.flush();
+                };
+                segment.flush_indexes()?;
+                // The next recovery begins with this snapshot. Without it, a compacted log is read from its start.
+                replace::sync_file(&next.snapshot_path())
             });
             // Retention and compaction may have removed this segment meanwhile. Then it needs no flush, and an error only means that its files are gone.
             let is_there = || {

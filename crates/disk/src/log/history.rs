@@ -4,6 +4,7 @@ use crate::log::epochs::Epochs;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::replica::segment_of;
+use crate::log::settings::LogSettings;
 use crate::storage::producer_snapshot;
 use crate::storage::replace::{read_small, remove_if_there};
 use crate::storage::scan::SMALL_WINDOW;
@@ -19,6 +20,8 @@ use std::sync::Arc;
 pub struct Load<'a> {
     pub segments: &'a [Arc<Segment>],
     pub until: Offset,
+    /// Snapshots below this offset are not used. See `oldest_snapshot`.
+    pub oldest: Offset,
     pub now: Timestamp,
     pub warnings: &'a mut Vec<String>,
 }
@@ -27,6 +30,17 @@ pub struct Load<'a> {
 const LOOK_BACK: [u64; 3] = [64 << 10, 512 << 10, 8 << 20];
 /// Producers that wrote nothing in the last 10 minutes before the stop are not retrying any more.
 const RECENT_MS: i64 = 600_000;
+
+/// The oldest snapshot that can be trusted, if compaction has not gone beyond the offset `untouched`.
+///
+/// In a compacted log, a snapshot of an earlier segment may have a transaction as open whose marker was removed since.
+/// Without a snapshot the whole log is read, in which each remaining record of a transaction still has its marker.
+pub fn oldest_snapshot(segments: &[Arc<Segment>], untouched: Offset, settings: &LogSettings) -> Offset {
+    let segment = segments.get(segment_of(segments, untouched));
+    segment
+        .filter(|_| settings.batches.compacted)
+        .map_or(0, |segment| segment.base_offset)
+}
 
 impl Load<'_> {
     /// The producer state, and the offset of the snapshot that was used.
@@ -57,7 +71,12 @@ impl Load<'_> {
     }
 
     fn latest(&mut self, snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<Option<(Producers, Offset)>> {
-        for (offset, path) in snapshots.range(..=self.until).rev() {
+        let oldest = self.oldest;
+        for (offset, path) in snapshots
+            .range(..=self.until)
+            .rev()
+            .take_while(|(offset, _)| **offset >= oldest)
+        {
             let bytes = match read_small(path, producer_snapshot::MAX_BYTES) {
                 Ok(bytes) => bytes,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => None,

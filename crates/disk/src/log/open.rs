@@ -8,7 +8,7 @@
 
 use crate::log::epochs::Epochs;
 use crate::log::extents::Extent;
-use crate::log::history::Load;
+use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover;
@@ -108,6 +108,7 @@ impl Log {
         let mut load = Load {
             segments: &segments,
             until: end,
+            oldest: oldest_snapshot(&segments, end, &self.settings()),
             now,
             warnings: &mut warnings,
         };
@@ -524,7 +525,8 @@ impl Opening<'_> {
                 "the list of aborted transactions of segment {} is made anew",
                 segment.base_offset
             ));
-            let (producers, _) = self.load(segments, segment.base_offset, snapshots)?;
+            // Any snapshot will do: a transaction whose marker is gone adds nothing to the list.
+            let (producers, _) = self.load_since(0, segments, segment.base_offset, snapshots)?;
             let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
             replay.walk(segment, 0, Offset::MAX)?;
             segment.txn_index.rewrite(&replay.aborted)?;
@@ -546,10 +548,23 @@ impl Opening<'_> {
         until: Offset,
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<(Producers, Offset)> {
+        // Compaction never goes beyond the recovery point.
+        let oldest = oldest_snapshot(segments, until.max(self.how.recovery_point), self.settings);
+        self.load_since(oldest, segments, until, snapshots)
+    }
+
+    fn load_since(
+        &mut self,
+        oldest: Offset,
+        segments: &[Arc<Segment>],
+        until: Offset,
+        snapshots: &BTreeMap<Offset, PathBuf>,
+    ) -> io::Result<(Producers, Offset)> {
         let warnings = &mut self.report.warnings;
         Load {
             segments,
             until,
+            oldest,
             now: self.how.now,
             warnings,
         }

@@ -120,6 +120,10 @@ impl Log {
             Some((position, header)) => (position, header.base_offset.min(offset)),
             None => (last.size(), offset),
         };
+        if self.cleaned_to().is_some_and(|cleaned_to| end < cleaned_to) {
+            // The remaining snapshots may have transactions as open whose markers compaction has removed.
+            self.remove_snapshots()?;
+        }
         // The whole batch goes if `offset` lies inside it.
         self.forget_flushed(writer, end)?;
         // Damage that covers removed offsets is cut off, too.
@@ -159,6 +163,10 @@ impl Log {
         replace::sync_folder(&self.path())
     }
 
+    fn remove_snapshots(&self) -> io::Result<()> {
+        self.snapshots()?.values().try_for_each(|path| remove_if_there(path))
+    }
+
     fn forget_epochs_from(&self, end: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
         if epochs.truncate_end(end) {
@@ -177,9 +185,7 @@ impl Log {
             [only] if only.size() == 0 && only.base_offset <= offset => only.remove()?,
             all => self.remove_for_good(all)?,
         }
-        for (_, path) in self.snapshots()? {
-            remove_if_there(&path)?;
-        }
+        self.remove_snapshots()?;
         let segment = Segment::create(&self.folder, offset, &self.settings().layout(), &self.place.pool)?;
         self.set_segments(vec![Arc::new(segment)]);
         self.tail().reset(offset, offset, 0);

@@ -30,12 +30,17 @@ pub fn replace(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
 
 /// Flushes a file that was written without `durable`. A missing file is not an error.
 pub fn sync(path: &Path) -> io::Result<()> {
+    sync_file(path)?;
+    path.parent().map_or(Ok(()), sync_folder)
+}
+
+/// Like `sync`, if the caller flushes the folder itself.
+pub fn sync_file(path: &Path) -> io::Result<()> {
     crash_point::reached();
     match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        file => system::sync_all(&file?)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        file => system::sync_all(&file?),
     }
-    path.parent().map_or(Ok(()), sync_folder)
 }
 
 /// Makes creations, renames and removals in a folder durable.

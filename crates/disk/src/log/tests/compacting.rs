@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
-use ottla_base::types::Offset;
+use ottla_base::types::{Offset, Timestamp};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -524,4 +524,30 @@ fn a_batch_larger_than_the_cleaner_buffer_is_compacted() {
     world.roll_and_clean();
     assert_eq!(table(&world.records()).get("large"), Some(&large));
     assert_eq!(world.records().len(), 2);
+}
+
+#[test]
+fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
+    let mut world = compacted();
+    // Each segment is too large to be merged with another one, so each keeps its snapshot.
+    let fill = |world: &World, key: &str| world.put(key, Some(&"v".repeat(600)));
+    fill(&world, "first");
+    world.append(&record(spec(7, 0, true), "k", Some("old"))).unwrap();
+    world.log.roll(world.now).unwrap();
+    fill(&world, "second");
+    world.append(&marker(7, 0, true)).unwrap();
+    world.put("k", Some("new"));
+    world.log.expire_producers(Timestamp::MAX);
+    for round in 0..4 {
+        world.log.roll(world.now).unwrap();
+        fill(&world, &format!("round-{round}"));
+        world.roll_and_clean();
+        world.now += 2 * world.settings.delete_retention_ms;
+    }
+    let snapshots = world.names().into_iter().filter(|name| name.ends_with(".snapshot"));
+    snapshots
+        .skip(1)
+        .for_each(|name| std::fs::write(world.path(&name), "").unwrap());
+    world.crash();
+    assert_eq!(world.log.ongoing_transactions(), []);
 }
