@@ -494,7 +494,9 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
             (_, ..=-1) => Some(entry.timestamp),
             _ => None,
         },
-        last_append: now,
+        // A snapshot has only the client's timestamp. With the time of the start instead, a broker that restarts more
+        // often than `producer.id.expiration.ms` would never forget a producer.
+        last_append: entry.timestamp.min(now),
     };
     (entry.producer_id, producer)
 }

@@ -313,3 +313,15 @@ fn a_marker_that_compaction_has_emptied_still_ends_its_transaction() {
     assert_eq!(producers.apply(change), None, "it lists no aborted transaction");
     assert_eq!(producers.ongoing().count(), 0);
 }
+
+#[test]
+fn restarts_do_not_keep_a_silent_producer_from_expiring() {
+    let mut world = World::new();
+    world.append(&produced(7, 0, 0)).unwrap();
+    for is_known in [true, false] {
+        world.now += world.settings.producer_id_expiration_ms * 2 / 3;
+        world.restart();
+        world.log.expire_producers(world.now);
+        assert_eq!(world.log.producer(7).is_some(), is_known);
+    }
+}
