@@ -204,26 +204,30 @@ impl Dir {
         Ok(())
     }
 
-    /// Lowers the recovery point of a log. Must be called before flushed records are removed, so that a start after a crash does not report them as lost.
-    pub(crate) fn lower_recovery_point(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
-        self.change_recovery_point(log, to, |known| known > to)
+    /// Lowers the recovery point of a log, and the offset up to which it was compacted. Must be called before records are
+    /// removed. Otherwise a start after a crash would report them as lost, or take those in their place for compacted.
+    pub(crate) fn lower_checkpoints(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
+        [checkpoint::RECOVERY_POINTS, checkpoint::CLEANER_OFFSETS]
+            .into_iter()
+            .try_for_each(|name| self.change_checkpoint(name, log, to, |known| known > to))
     }
 
     /// Raises the recovery point of a log. Must be called before flushed records are compacted: above the recovery point, the next start after a power
     /// failure takes gaps for losses.
     pub(crate) fn raise_recovery_point(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
-        self.change_recovery_point(log, to, |known| known < to)
+        self.change_checkpoint(checkpoint::RECOVERY_POINTS, log, to, |known| known < to)
     }
 
-    fn change_recovery_point(
+    fn change_checkpoint(
         &self,
+        name: &'static str,
         log: &TopicPartition,
         to: Offset,
         is_due: impl FnOnce(Offset) -> bool,
     ) -> io::Result<()> {
         let mut told = {
             let checkpoints = self.checkpoints.lock();
-            let offsets = checkpoints.get(checkpoint::RECOVERY_POINTS);
+            let offsets = checkpoints.get(name);
             let known = offsets.and_then(|offsets| offsets.get(log)).copied();
             if !is_due(known.unwrap_or(0)) {
                 return Ok(());
@@ -231,7 +235,7 @@ impl Dir {
             offsets.cloned().unwrap_or_default()
         };
         told.insert(log.clone(), to);
-        self.write_checkpoint(checkpoint::RECOVERY_POINTS, told)
+        self.write_checkpoint(name, told)
     }
 
     /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and recovery after a crash would apply

@@ -81,12 +81,14 @@ impl Log {
         Ok(())
     }
 
-    /// Lowers the recovery point before flushed records are removed. Otherwise a crash halfway would look like a loss.
+    /// Notes that records from this offset on are neither flushed nor compacted, before they are removed. Otherwise a crash
+    /// halfway would look like a loss.
     fn forget_flushed(&self, writer: &mut Writer, from: Offset) -> io::Result<()> {
         writer.flushing_to = writer.flushing_to.min(from);
         // Lowered in memory first, because the checkpoint is also written periodically.
         self.recovery_point.fetch_min(from, Ordering::AcqRel);
-        self.in_checkpoint(|dir, log| dir.lower_recovery_point(log, from))
+        self.cleaning.cut_to(from);
+        self.in_checkpoint(|dir, log| dir.lower_checkpoints(log, from))
     }
 
     /// Flushes everything below an offset, and stores the new recovery point in the checkpoint.

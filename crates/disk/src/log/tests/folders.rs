@@ -671,6 +671,21 @@ fn records_that_a_follower_truncated_do_not_count_as_lost_after_a_crash() {
 }
 
 #[test]
+fn records_in_place_of_truncated_ones_do_not_count_as_compacted_after_a_crash() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.set_cleaned_to(Some(15));
+    assert!(broker.dirs.checkpoint_cleaned().is_empty());
+    log.truncate_to(5, NOW).unwrap();
+    broker.fill(0, 15);
+    drop(log);
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().cleaned_to(), Some(5));
+}
+
+#[test]
 fn a_lost_partition_folder_is_remembered_until_its_records_are_copied() {
     let broker = Broker::start();
     broker.create(0);
