@@ -48,6 +48,14 @@ impl Epochs {
         match self.latest() {
             None => self.assign(header.leader_epoch, log_begins),
             Some(latest) if header.leader_epoch > latest => self.assign(header.leader_epoch, header.base_offset),
+            // A power failure may bring back the file from before a truncation, with epochs of the removed records.
+            Some(_)
+                if self
+                    .at(header.base_offset)
+                    .is_some_and(|known| known != header.leader_epoch) =>
+            {
+                self.assign(header.leader_epoch, header.base_offset)
+            }
             Some(_) => false,
         };
     }

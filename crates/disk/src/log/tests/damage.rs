@@ -2,7 +2,7 @@
 
 use crate::log::How;
 use crate::log::read::ReadError;
-use crate::log::tests::world::{Known, NOW, World, marker, produced, transactional};
+use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional};
 use ottla_base::record::batch::batches;
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -445,4 +445,26 @@ fn a_lost_transaction_index_of_a_closed_segment_is_rebuilt() {
             assert_eq!(found, aborted, "clean: {clean}, all: {all}");
         }
     }
+}
+
+#[test]
+fn leader_epochs_of_truncated_records_do_not_return_after_a_power_failure() {
+    let mut world = World::new();
+    let append = |world: &World, epochs: &[i32]| {
+        for epoch in epochs {
+            let how = How::client(*epoch);
+            world.log.append(&batch(&[world.now], 10), &how, world.now).unwrap();
+        }
+    };
+    append(&world, &[1, 1, 5, 5]);
+    let file = world.path("leader-epoch-checkpoint");
+    let old = std::fs::read(&file).unwrap();
+    world.log.truncate_to(1, world.now).unwrap();
+    append(&world, &[3, 3, 4, 6]);
+    std::fs::write(&file, old).unwrap();
+    world.crash();
+    assert_eq!(
+        [0, 1, 2, 3, 4].map(|offset| world.log.epoch_at(offset)),
+        [1, 3, 3, 4, 6].map(Some)
+    );
 }
