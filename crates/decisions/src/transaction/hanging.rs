@@ -37,6 +37,8 @@ pub struct Unended {
     pub last_marker: Option<Timestamp>,
     /// Timestamp of the transaction's first batch, set by the producer's clock; `NO_TIMESTAMP` if unknown.
     pub began: Timestamp,
+    /// Whether that batch has the sequence number 0, so that it is the first one of its epoch in this partition.
+    pub is_first_of_epoch: bool,
 }
 
 /// Maximum difference that is assumed between a producer's clock and the coordinator's.
@@ -125,6 +127,9 @@ impl Endings {
         let ending = match unended.last_marker {
             _ if !shares_epoch => possible.next(),
             None => return Some(Fate::Unclear),
+            // The producer has written here before, and the partition has forgotten it. Only the timestamp could tell the
+            // current transaction from an earlier one, but a client may set that to any time.
+            Some(NO_TIMESTAMP) if may_be_current && !unended.is_first_of_epoch => None,
             // The partition may have dropped the producer's state, or may have been created again. Then earlier
             // transactions say nothing about this one.
             Some(NO_TIMESTAMP) => {
@@ -218,6 +223,7 @@ mod tests {
             partition,
             last_marker,
             began: NO_TIMESTAMP,
+            is_first_of_epoch: true,
         };
         ask(driver, unended)
     }
@@ -311,6 +317,7 @@ mod tests {
                         partition: 0,
                         last_marker: Some(NO_TIMESTAMP),
                         began,
+                        is_first_of_epoch: true,
                     };
                     ask(&mut driver, unended)
                 }),
@@ -318,6 +325,26 @@ mod tests {
         }
         assert_eq!(found[..3], [committed, committed, Fate::Unknown]);
         assert_eq!(found[3..], [committed, Fate::Pending, Fate::Pending]);
+    }
+
+    #[test]
+    fn old_record_timestamps_do_not_make_the_current_transaction_look_like_an_earlier_one() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, false, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.reload();
+        let unended = Unended {
+            producer,
+            topic: "t".into(),
+            partition: 0,
+            last_marker: Some(NO_TIMESTAMP),
+            began: 0,
+            is_first_of_epoch: false,
+        };
+        assert_eq!(ask(&mut driver, unended), Fate::Pending);
     }
 
     #[test]

@@ -149,6 +149,7 @@ impl Hanging {
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
         let is_only_here = known.is_some_and(|known| known.replicas.len() == 1);
+        let first = log.header_at(open.first_offset);
         let unended = Unended {
             producer: Producer {
                 id: producer.producer_id,
@@ -158,9 +159,8 @@ impl Hanging {
             partition: open.index,
             // In a replicated partition, the last marker may have been written by a broker with another clock, so its timestamp cannot be compared.
             last_marker: producer.last_marker.filter(|_| is_only_here),
-            began: log
-                .header_at(open.first_offset)
-                .map_or(NO_TIMESTAMP, |first| first.max_timestamp),
+            began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
+            is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
         let (commit, epoch) = match self.transactions.fate(&image, &unended).await {
             Ok(Fate::Ended { commit, epoch }) => (commit, epoch),
