@@ -348,6 +348,23 @@ mod tests {
     }
 
     #[test]
+    fn a_transaction_that_times_out_after_a_start_does_not_hide_how_the_previous_one_ended() {
+        let mut driver = Driver::new();
+        let first = driver.begin("x", None).unwrap();
+        driver.add("x", first, &[0], OWN_EPOCHS);
+        let second = driver.end("x", first, true, OWN_EPOCHS).unwrap();
+        driver.settle();
+        driver.add("x", second, &[0], OWN_EPOCHS);
+        driver.world.now += 3_600_000;
+        driver.reload();
+        driver.sleep(1);
+        assert_eq!(driver.state("x"), "PrepareAbort");
+        let committed = Fate::Ended { commit: true, epoch: 1 };
+        assert_eq!(fate(&mut driver, first, 0, Some(NO_TIMESTAMP)), committed);
+        assert_eq!(fate(&mut driver, second, 0, Some(NO_TIMESTAMP)), Fate::Pending);
+    }
+
+    #[test]
     fn setting_the_clock_back_does_not_confuse_transactions_with_earlier_ones() {
         let mut driver = Driver::new();
         let producer = driver.begin("x", None).unwrap();

@@ -153,7 +153,10 @@ impl Machine for Transactions {
             return;
         };
         if self.is_loaded {
-            self.endings.remove(&transaction.producer.id);
+            // A transaction that times out during the start must not hide how earlier ones have ended.
+            if matches!(transaction.state, State::Empty | State::Ongoing) {
+                self.endings.remove(&transaction.producer.id);
+            }
         } else {
             let Producer { id, epoch } = transaction.producer;
             let endings = self.endings.entry(id).or_insert_with(|| Endings::since(epoch));
