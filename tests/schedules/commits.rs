@@ -69,7 +69,7 @@ pub fn run(scene: &Scene) {
 async fn live(partition: Arc<Partition>, ended: Arc<AtomicBool>) {
     let maker = Maker {
         machine: Box::new(Count::default),
-        world: Box::new(|| ()),
+        world: Box::new(|_| ()),
         compression: Compression::NONE,
         linger: Linger::WhileBusy,
         patience: Duration::from_secs(1 << 20),

@@ -43,6 +43,7 @@ where
                 uptime: Uptime::default(),
                 image: Arc::new(Image::default()),
                 config: Arc::new(BrokerConfig::from_properties(&given).expect("a configuration")),
+                is_writable: true,
             },
             log: Vec::new(),
             timers: BTreeMap::new(),

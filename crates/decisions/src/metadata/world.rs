@@ -14,6 +14,8 @@ pub struct World {
     pub uptime: Uptime,
     pub image: Arc<Image>,
     pub config: Arc<BrokerConfig>,
+    /// Whether the coordinator's partition has enough in-sync replicas to accept records.
+    pub is_writable: bool,
 }
 
 impl World {

@@ -32,7 +32,7 @@ use tracing::{error, info, warn};
 /// How to create a coordinator, and the settings that it runs with.
 pub struct Maker<M: Machine> {
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
-    pub world: Box<dyn Fn() -> M::World + Send + Sync>,
+    pub world: MakeWorld<M>,
     pub compression: Compression,
     pub linger: Linger,
     /// Maximum time that a reply waits for other replicas.
@@ -40,6 +40,9 @@ pub struct Maker<M: Machine> {
     /// How many background tasks (`Errand`) run at the same time.
     pub errands: usize,
 }
+
+/// Builds the input of one decision, for the coordinator of this partition.
+pub type MakeWorld<M> = Box<dyn Fn(&Partition) -> <M as Machine>::World + Send + Sync>;
 
 /// How long a batch stays open for more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +72,8 @@ pub struct Coordinators<M: Machine> {
 const PIECE: Duration = Duration::from_millis(1);
 /// Pause before the next expired timers are handled, in which other tasks get the coordinator.
 const REST: Duration = Duration::from_millis(1);
+/// How often postponed timers check whether the partition has enough in-sync replicas again.
+const UNTIL_IN_SYNC: Duration = Duration::from_millis(100);
 
 impl<M: Machine<Record: Written>> Coordinators<M> {
     /// Must be called within a tokio runtime.
@@ -210,7 +215,11 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         while let Some(wait) = next() {
             // Timers that are due are handled without a sleep, because even the shortest one takes a millisecond.
             if wait.is_zero() {
-                if !self.expire(&shard) {
+                // Most timers write a record. If that is refused, the coordinator must be loaded again and cannot even
+                // answer reads.
+                if !shard.partition.has_enough_in_sync() {
+                    tokio::time::sleep(UNTIL_IN_SYNC).await;
+                } else if !self.expire(&shard) {
                     tokio::time::sleep(REST).await;
                 }
                 continue;
@@ -305,7 +314,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         ask: impl FnOnce(&mut M, &M::World) -> Decision<M>,
     ) -> Result<bool, ErrorCode> {
         let judged = panic::catch_unwind(AssertUnwindSafe(|| {
-            let world = (self.maker.world)();
+            let world = (self.maker.world)(&shard.partition);
             let decision = ask(state.machine()?, &world);
             Ok(self.carry_out(shard, state, decision))
         }));

@@ -2,6 +2,7 @@
 
 use crate::coordinator::runtime::{Coordinators, Linger, Maker};
 use crate::quorum::observer::Published;
+use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
@@ -27,7 +28,7 @@ pub struct Host {
 
 impl Host {
     /// Builds the view of the cluster that a coordinator gets with each command.
-    fn world(&self) -> World {
+    fn world(&self, partition: &Partition) -> World {
         World {
             now: self.clock.now(),
             uptime: self.clock.uptime(),
@@ -35,6 +36,7 @@ impl Host {
             // that made this broker the leader.
             image: self.published.newest(),
             config: (self.config)(),
+            is_writable: partition.has_enough_in_sync(),
         }
     }
 }
@@ -67,7 +69,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
         let of_world = host.clone();
         let maker = Maker {
             machine: Box::new(machine),
-            world: Box::new(move || of_world.world()),
+            world: Box::new(move |partition| of_world.world(partition)),
             compression: tuning.compression,
             linger: tuning.linger,
             patience: tuning.patience,

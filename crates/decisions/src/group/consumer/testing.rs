@@ -142,6 +142,7 @@ impl House {
             uptime: Uptime(self.now),
             image: self.image.clone().unwrap(),
             config: self.config.clone(),
+            is_writable: true,
         }
     }
 

@@ -29,6 +29,10 @@ impl Groups {
     /// Removes the offsets in several steps. If the batch is full, a timer continues with the next group.
     pub(in crate::group) fn topics_deleted(&self, turn: &mut Turn<'_>, deletion: &Deletion, from: &str) {
         let later = |group: &str| Timer::TopicsDeleted(deletion.clone(), group.into());
+        if !turn.world.is_writable {
+            // Timers wait until records can be written again.
+            return turn.set_timer(later(from), 1);
+        }
         let image = turn.world.image.clone();
         let search = Search::new(deletion, &image);
         if from.is_empty() && !self.forget_pending(turn, &search) {

@@ -150,7 +150,7 @@ impl Scene {
         let partition = partition(&folder, Uuid::ONE);
         let maker = Maker {
             machine: Box::new(Sum::default),
-            world: Box::new(|| ()),
+            world: Box::new(|_| ()),
             compression: Compression::NONE,
             linger,
             patience: Duration::from_secs(1 << 20),
@@ -488,4 +488,27 @@ async fn answers_wait_until_all_in_sync_replicas_have_the_records() {
         scene.partition.read(&reading).unwrap();
     }
     assert_eq!(told(vec![added, total]).await, [Ok(5), Ok(5)]);
+}
+
+#[tokio::test]
+async fn timers_wait_while_too_few_replicas_are_in_sync_so_that_reads_continue() {
+    let scene = Scene::with(Linger::WhileBusy).await;
+    let settings = LogSettings {
+        min_insync_replicas: 2,
+        ..LogSettings::default()
+    };
+    scene.partition.set_settings(Arc::new(settings));
+    scene.partition.follow_metadata(&metadata::Partition {
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![1, 2], vec![DIRECTORY; 2], vec![1])
+    });
+    assert_eq!(scene.coordinators.run(0, Ask::AddSoon(5)).await, Ok(0));
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+        assert_eq!(scene.coordinators.run(0, Ask::Total).await, Ok(0));
+    }
+    scene.lead(1);
+    while scene.total().await != 5 {
+        tokio::task::yield_now().await;
+    }
 }

@@ -132,6 +132,21 @@ fn loading_a_group_removes_offsets_of_topics_deleted_in_the_meantime() {
 }
 
 #[test]
+fn offsets_of_a_deleted_topic_are_removed_only_once_enough_replicas_are_in_sync() {
+    let mut test = Recreated::new();
+    test.driver.commit("", -1, 7);
+    let written = test.driver.log.len();
+    test.driver.world.is_writable = false;
+    let deleted = test.recreate();
+    test.driver.run(deleted);
+    test.driver.reload();
+    assert_eq!(test.driver.log.len(), written);
+    test.driver.world.is_writable = true;
+    test.driver.sleep(WHILE_MS);
+    assert_eq!(test.offset(), -1);
+}
+
+#[test]
 fn offsets_without_a_topic_id_are_kept_when_a_group_is_loaded() {
     let mut driver = Driver::new();
     driver.commit("", -1, 7);
