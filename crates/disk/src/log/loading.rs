@@ -134,7 +134,7 @@ impl LogDirs {
                 }
             }
         }
-        self.moves().iter().for_each(|moving| moving.log.log.copy_begins());
+        self.resume_moves();
         report
     }
 

@@ -112,6 +112,52 @@ impl LogDirs {
         table.moving().map(|(log, copy)| Move { log, copy }).collect()
     }
 
+    /// Continues the moves that the last process has begun. Called once all logs are open.
+    pub(super) fn resume_moves(&self) {
+        for Move { log, copy } in self.moves() {
+            log.log.copy_begins();
+            // The log may have been truncated just before the stop, and the copy not yet. Equal epochs at the same offset
+            // prove that everything before it is equal, too.
+            let last = copy.log.end_offset() - 1;
+            if last >= log.log.end_offset() || copy.log.epoch_at(last) != log.log.epoch_at(last) {
+                log.log.note_cut(copy.log.log_start());
+            }
+        }
+    }
+
+    /// Copies whose log is missing, because its log dir has failed or was removed in the middle of a move.
+    pub fn orphans(&self) -> Vec<Hosted> {
+        let table = self.table();
+        let has_log = |copy: &Hosted| table.logs.get(copy.log.topic(), copy.log.partition()).is_some();
+        table.copies.iter().filter(|copy| !has_log(copy)).cloned().collect()
+    }
+
+    /// Makes such a copy the log of its partition. It may lack the latest records of the log that it was made from.
+    pub fn promote(&self, orphan: &Hosted) -> Result<(), Rejection> {
+        let (topic, partition) = (orphan.log.topic(), orphan.log.partition());
+        if self.give_final_name(orphan)? {
+            let mut table = self.table_mut();
+            table.copies.remove(topic, partition);
+            table.broken.remove(&(topic.to_string(), partition));
+            table.logs.insert(orphan.clone());
+        }
+        Ok(())
+    }
+
+    /// Renames the folder of a copy to that of its partition. Returns `false` if the copy was given up meanwhile.
+    fn give_final_name(&self, copy: &Hosted) -> Result<bool, Rejection> {
+        let (topic, partition) = (copy.log.topic(), copy.log.partition());
+        let named = self
+            .forget_namesake(&copy.dir, &(topic.to_string(), partition))
+            .and_then(|()| copy.log.take_name(copy.dir.path().join(format!("{topic}-{partition}"))));
+        named.map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))
+    }
+
+    /// The log dir to which a log is being copied.
+    pub fn target_of(&self, topic: &str, partition: PartitionId) -> Option<Uuid> {
+        self.table().copies.get(topic, partition)?.dir.id()
+    }
+
     /// Gives up a copy. Returns `false` if the move was cancelled or completed before.
     pub fn abandon_move(&self, moving: &Move, now: Timestamp) -> Result<bool, Rejection> {
         let copy = &moving.copy;
@@ -170,12 +216,8 @@ impl LogDirs {
         }
         copy.advance_high_watermark(log.high_watermark());
         copy.set_settings(log.settings());
-        let namesake = self.forget_namesake(&moving.copy.dir, &(log.topic().to_string(), log.partition()));
-        namesake.map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))?;
         // The copy gets its final name before the old folder loses it: a crash in between leaves both, never none.
-        let name = format!("{}-{}", log.topic(), log.partition());
-        let named = copy.take_name(moving.copy.dir.path().join(name));
-        if !named.map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))? {
+        if !self.give_final_name(&moving.copy)? {
             return Ok(false);
         }
         let mut table = self.table_mut();

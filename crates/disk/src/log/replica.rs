@@ -394,7 +394,12 @@ impl Log {
             |offset: &AtomicI64| offset.store(offset.load(Ordering::Acquire).clamp(start, end), Ordering::Release);
         clamp(&self.high_watermark);
         clamp(&self.recovery_point);
-        self.cut_at.fetch_min(end, Ordering::AcqRel);
+        self.note_cut(end);
+    }
+
+    /// Makes a copy of this log in another log dir drop its records from this offset on.
+    pub(crate) fn note_cut(&self, from: Offset) {
+        self.cut_at.fetch_min(from, Ordering::AcqRel);
     }
 
     /// The first offset from which records may be missing or damaged. The replica must not claim to have anything from there on.

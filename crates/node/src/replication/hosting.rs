@@ -129,6 +129,7 @@ impl Hosting {
             settings: SettingsOf::new(image, config),
         };
         let mut report = self.dirs.load(&known, config.recovery_threads(), now);
+        report.doubtful.extend(self.adopt_orphans(image));
         let gone = self.gone(image);
         report.doubtful.extend(gone);
         // A partition with a single replica has nowhere to copy its records from.
@@ -159,6 +160,30 @@ impl Hosting {
         }
         self.placements.lack(report.doubtful.iter().copied());
         report
+    }
+
+    /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record, the
+    /// copy was complete and becomes the log. Returns those replicas, because they may lack their latest records.
+    fn adopt_orphans(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+        let mut orphans = self.dirs.orphans();
+        orphans.retain(|copy| {
+            let known = image.partition(copy.log.topic_id(), copy.log.partition());
+            known.and_then(|known| known.directory_of(self.node_id)) == copy.dir.id()
+        });
+        for copy in &orphans {
+            let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
+            match self.dirs.promote(copy) {
+                Ok(()) => warn!(
+                    "{name} is missing, so its copy in {} takes its place",
+                    copy.dir.path().display()
+                ),
+                Err(rejection) => error!("the copy of {name} cannot be used: {}", rejection.message),
+            }
+        }
+        orphans
+            .iter()
+            .map(|copy| (copy.log.topic_id(), copy.log.partition()))
+            .collect()
     }
 
     /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more, or `directory::LOST`. They begin
@@ -207,8 +232,11 @@ impl Hosting {
         }
         let is_registered = |broker| image.broker(broker).is_some();
         let hosted = self.dirs.hosted(&topic.name, known.index);
+        // A log that is about to move counts as being in its new log dir, once the controller has that on record.
+        let target = self.dirs.target_of(&topic.name, known.index);
+        let target = target.filter(|target| known.directory_of(self.node_id) == Some(*target));
         let own = hosted.map(|hosted| OwnLog {
-            directory: hosted.dir.id(),
+            directory: target.or(hosted.dir.id()),
             is_doubtful: hosted.log.doubtful_from().is_some(),
         });
         if self.placements.follow(topic.id, known, own, is_registered) {
@@ -335,31 +363,36 @@ impl Hosting {
         for log in &failed.lost {
             if let Some(partition) = self.replicas.take_offline(log.topic_id(), log.partition()) {
                 partition.wake_all();
+                // If the log was about to move, the controller must learn that it was still in the failed dir.
+                if let Some(directory) = failed.dir.id().filter(|dir| partition.is_expected_elsewhere(*dir)) {
+                    self.report_dir((partition.topic_id, partition.index), directory);
+                }
             }
         }
     }
 
     /// Starts to move a log to another log dir of this broker. A refusal has the same error code as in Kafka.
     pub fn begin_move(&self, topic: &str, partition: PartitionId, to: &Path, now: Timestamp) -> Result<(), Rejection> {
-        self.dirs.begin_move((topic, partition), to, now)?;
-        // This move may cancel an earlier one that the controller already knows of.
-        self.announce(topic, partition);
-        Ok(())
+        let before = self.dirs.target_of(topic, partition);
+        let begun = self.dirs.begin_move((topic, partition), to, now);
+        if before.is_some() && before != self.dirs.target_of(topic, partition) {
+            self.withdraw_move(topic, partition);
+        }
+        begun
     }
 
-    /// Tells the controller the log dir of a replica, if it has another one on record.
-    fn announce(&self, topic: &str, partition: PartitionId) {
+    /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even if
+    /// the metadata does not show that yet.
+    fn withdraw_move(&self, topic: &str, partition: PartitionId) {
         if let Some(hosted) = self.dirs.hosted(topic, partition)
             && let Some(directory) = hosted.dir.id()
-            && let Some(known) = self.replicas.get(hosted.log.topic_id(), partition)
-            && known.is_expected_elsewhere(directory)
         {
-            self.report_dir(&known, directory);
+            self.report_dir((hosted.log.topic_id(), partition), directory);
         }
     }
 
-    fn report_dir(&self, partition: &Partition, directory: Uuid) {
-        self.placements.place((partition.topic_id, partition.index), directory);
+    fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
+        self.placements.place(replica, directory);
         self.planned.notify_one();
     }
 
@@ -377,7 +410,7 @@ impl Hosting {
                 Err(rejection) => match self.dirs.abandon_move(&moving, now) {
                     Ok(true) => {
                         error!("{} is not moved: {}", name(), rejection.message);
-                        self.announce(moving.log.log.topic(), moving.log.log.partition());
+                        self.withdraw_move(moving.log.log.topic(), moving.log.log.partition());
                     }
                     // The copy failed because the move was cancelled.
                     Ok(false) => {}
@@ -404,11 +437,11 @@ impl Hosting {
         let Some(partition) = self.replicas.get(log.topic_id(), log.partition()) else {
             return Ok(0);
         };
-        let directory = moving.copy.dir.id();
+        let (replica, directory) = ((partition.topic_id, partition.index), moving.copy.dir.id());
         if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
             // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement, this replica would begin anew in the old
             // one and could be elected without its records. The other replicas would then truncate theirs.
-            self.report_dir(&partition, directory);
+            self.report_dir(replica, directory);
             return Ok(0);
         }
         let replaced = partition.replace_log(|| {
@@ -419,7 +452,7 @@ impl Hosting {
             return Ok(0);
         }
         if let Some(directory) = directory {
-            self.report_dir(&partition, directory);
+            self.report_dir(replica, directory);
         }
         self.dirs.finish_move(moving, now).map(|()| 0)
     }

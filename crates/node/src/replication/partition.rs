@@ -167,10 +167,7 @@ impl Partition {
         }
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
-        // Only other replicas could remove their records because of a wrong log dir.
-        held.directory = known
-            .directory_of(self.brokers.own)
-            .filter(|_| known.replicas.len() > 1);
+        held.directory = known.directory_of(self.brokers.own);
         held.leader = match held.leader.take() {
             _ if !role.leads || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {

@@ -113,6 +113,8 @@ impl Placements {
         };
         match to_tell {
             Some(directory) => drop(untold.insert(replica, directory)),
+            // The new log dir of a log that is about to move must still be reported.
+            None if !is_lost && untold.get(&replica) != Some(&directory::LOST) => {}
             None => drop(untold.remove(&replica)),
         }
         is_whole
@@ -270,6 +272,21 @@ mod tests {
             let told = placements.untold().first().map(|placed| placed.directory);
             assert_eq!(told, leads.then_some(REAL), "{case}");
         }
+    }
+
+    #[test]
+    fn a_leader_with_a_doubtful_log_still_reports_the_dir_that_it_moves_to() {
+        const NEW: Uuid = Uuid([12; 16]);
+        let placements = lacking();
+        placements.place((TOPIC, 0), NEW);
+        let doubtful = OwnLog {
+            is_doubtful: true,
+            ..WHOLE
+        };
+        assert_eq!(
+            told_after(&placements, &partition(REAL, OWN, &[OWN], &[]), doubtful),
+            Some(NEW)
+        );
     }
 
     #[test]

@@ -758,6 +758,26 @@ fn a_copy_of_a_log_that_may_lack_records_is_marked_in_the_same_way() {
 }
 
 #[test]
+fn a_copy_drops_records_that_its_log_has_truncated_just_before_a_restart() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.truncate_to(10, NOW).unwrap();
+    for _ in 0..15 {
+        log.append(&batch(&[NOW], 50), &How::client(1), NOW).unwrap();
+    }
+    log.advance_high_watermark(log.end_offset());
+    let size = log.size();
+    drop(log);
+    let (broker, _) = broker.restart(true);
+    broker.copy();
+    assert_eq!(broker.finish_move().size(), size);
+}
+
+#[test]
 fn an_unfinished_copy_of_a_lost_log_is_kept_as_a_stray_folder() {
     let broker = Broker::start();
     broker.create(0);

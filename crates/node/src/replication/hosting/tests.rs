@@ -1,5 +1,7 @@
 use super::*;
 use ottla_base::clock::ManualClock;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
 use ottla_base::system::Scratch;
 use ottla_decisions::metadata::{MetadataRecord, Replay};
 use ottla_disk::log::FilePool;
@@ -153,6 +155,55 @@ async fn a_log_moves_only_once_the_controller_knows_its_new_dir() {
         .begin_move("t", 0, &folder.path().join("two"), 0)
         .unwrap();
     assert_eq!(broker.placed().await, [TWO]);
+}
+
+/// Starts a broker whose log has one record, and copies that log from the first log dir to the second one.
+async fn about_to_move(folder: &Scratch) -> Broker {
+    let broker = Broker::start(folder, &[("one", ONE), ("two", TWO)], ONE);
+    broker.placed().await;
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    batch.push(0, None, Some(b"value"), &[]);
+    let log = broker.hosting.dirs.get("t", 0).unwrap();
+    log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    log.advance_high_watermark(1);
+    broker
+        .hosting
+        .begin_move("t", 0, &folder.path().join("two"), 0)
+        .unwrap();
+    while broker.hosting.move_on(0) > 0 {}
+    broker
+}
+
+#[tokio::test]
+async fn a_cancelled_move_is_reported_even_if_the_metadata_does_not_show_the_new_dir_yet() {
+    let folder = Scratch::make().unwrap();
+    let broker = about_to_move(&folder).await;
+    assert_eq!(broker.placed().await, [TWO]);
+    broker
+        .hosting
+        .begin_move("t", 0, &folder.path().join("one"), 0)
+        .unwrap();
+    assert_eq!(broker.placed().await, [ONE]);
+}
+
+#[tokio::test]
+async fn a_log_dir_that_fails_just_before_a_log_moves_is_reported_as_the_dir_of_that_log() {
+    let folder = Scratch::make().unwrap();
+    let broker = about_to_move(&folder).await;
+    after(&broker, TWO, vec![NODE, OTHER]).await;
+    let dir = broker.hosting.dirs.dirs()[0].clone();
+    let (lost, reason) = (broker.hosting.dirs.fail(&dir), String::new());
+    broker.hosting.lose(&FailedDir { dir, reason, lost });
+    assert_eq!(broker.placed().await, [ONE]);
+}
+
+#[tokio::test]
+async fn a_complete_copy_replaces_its_lost_log_but_is_not_elected_before_it_has_caught_up() {
+    let folder = Scratch::make().unwrap();
+    about_to_move(&folder).await.stop();
+    let broker = Broker::start(&folder, &[("two", TWO)], TWO);
+    assert_eq!(broker.placed().await, [directory::LOST]);
+    assert_eq!(broker.hosting.dirs.get("t", 0).unwrap().end_offset(), 1);
 }
 
 #[tokio::test]
