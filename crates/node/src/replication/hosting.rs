@@ -238,6 +238,7 @@ impl Hosting {
         let own = hosted.map(|hosted| OwnLog {
             directory: target.or(hosted.dir.id()),
             is_doubtful: hosted.log.doubtful_from().is_some(),
+            is_empty: hosted.log.size() == 0,
         });
         if self.placements.follow(topic.id, known, own, is_registered) {
             self.settle_losses(&[replica]);

@@ -45,6 +45,8 @@ pub struct OwnLog {
     pub directory: Option<Uuid>,
     /// Whether records are still missing or damaged in it.
     pub is_doubtful: bool,
+    /// Whether it has no records at all.
+    pub is_empty: bool,
 }
 
 impl Placements {
@@ -98,16 +100,21 @@ impl Placements {
         // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may have more.
         let is_cut = own.is_none_or(|log| !log.is_doubtful);
         let may_have_more = |rival: NodeId| is_registered(rival) && (is_cut || !known.is_lost(rival));
-        let is_lost = !is_whole && !leads && known.rivals(self.node_id).any(may_have_more);
+        // An empty log is worse than any other, even one that is not in sync. As a leader it would make them all empty.
+        let has_records = |other: &NodeId| *other != self.node_id && is_registered(*other) && !known.is_lost(*other);
+        let is_worst = own.is_none_or(|log| log.is_empty) && known.replicas.iter().any(has_records);
+        let is_lost = !is_whole && !leads && (is_worst || known.rivals(self.node_id).any(may_have_more));
+        let is_last_leader = known.isr.is_empty() && known.last_known_leaders.contains(&self.node_id);
         let may_be_elected = known.may_be_elected(self.node_id);
         let told = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;
-        loss.is_reported = is_lost && (may_be_elected || told == Some(directory::LOST));
+        let must_be_kept_out = may_be_elected || (is_worst && is_last_leader && told != Some(directory::LOST));
+        loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);
         }
         let to_tell = if is_lost {
-            may_be_elected.then_some(directory::LOST)
+            must_be_kept_out.then_some(directory::LOST)
         } else {
             own.and_then(|log| log.directory).filter(|real| Some(*real) != told)
         };
@@ -166,6 +173,7 @@ mod tests {
     const WHOLE: OwnLog = OwnLog {
         directory: Some(REAL),
         is_doubtful: false,
+        is_empty: false,
     };
 
     fn partition(directory: Uuid, leader: NodeId, isr: &[NodeId], eligible: &[NodeId]) -> Partition {
@@ -272,6 +280,20 @@ mod tests {
             let told = placements.untold().first().map(|placed| placed.directory);
             assert_eq!(told, leads.then_some(REAL), "{case}");
         }
+    }
+
+    #[test]
+    fn an_empty_log_does_not_lead_as_the_last_known_leader_while_another_replica_has_records() {
+        let last_led_here = Partition {
+            last_known_leaders: vec![OWN],
+            ..partition(REAL, NO_LEADER, &[], &[])
+        };
+        let empty = OwnLog {
+            is_empty: true,
+            ..WHOLE
+        };
+        assert_eq!(told_after(&lacking(), &last_led_here, empty), Some(directory::LOST));
+        assert_eq!(told_after(&lacking(), &last_led_here, WHOLE), None);
     }
 
     #[test]
