@@ -7,9 +7,11 @@ use crate::format::{World, date, folders};
 use ottla_base::config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
+use ottla_disk::storage::replace::replace;
 use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use tracing::warn;
 
 /// Makes sure that all log dirs of the node are formatted. Returns a line that says what was done, or `None` if nothing was.
 pub fn prepare(config: &BrokerConfig, world: &mut World<'_>) -> Result<Option<String>, FormatError> {
@@ -28,13 +30,29 @@ pub fn prepare_with(
     folders.dedup();
     let found = folders::look(folders.iter());
     found.verify(None, Some(config.node_id))?;
-    if found.empty.is_empty() {
-        return Ok(None);
+    let done = if found.empty.is_empty() {
+        None
+    } else if found.formatted.is_empty() && found.broken.is_empty() {
+        Some(format_all(config, &found, users, world)?)
+    } else {
+        Some(add(config, &found, world)?)
+    };
+    remember_dirs(config, &folders);
+    Ok(done)
+}
+
+/// The file that lists the log dirs of the last start, one per line. It lies beside the metadata log.
+fn list_of_dirs(config: &BrokerConfig) -> PathBuf {
+    Path::new(config.metadata_log_dir()).join(".ottla_log_dirs")
+}
+
+/// Stores the paths of all log dirs, so that the next start can tell a new one from a disk that is not mounted.
+fn remember_dirs(config: &BrokerConfig, folders: &[String]) {
+    let (file, text) = (list_of_dirs(config), folders.join("\n"));
+    let is_news = fs::read_to_string(&file).map_or(folders.len() > 1, |known| known != text);
+    if is_news && let Err(error) = replace(&file, text.as_bytes(), true) {
+        warn!("{} cannot be written: {error}", file.display());
     }
-    if found.formatted.is_empty() && found.broken.is_empty() {
-        return format_all(config, &found, users, world).map(Some);
-    }
-    add(config, &found, world).map(Some)
 }
 
 /// Formats all log dirs for a new cluster.
@@ -82,6 +100,18 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
         return Err(FormatError(format!(
             "{metadata}: holds no metadata log, though other directories of this node are formatted; check log.dirs and \
              metadata.log.dir"
+        )));
+    }
+    // Its partitions would begin again at offset 0, and the new records would vanish once the disk is mounted.
+    let known = fs::read_to_string(list_of_dirs(config)).unwrap_or_default();
+    if let Some(folder) = found
+        .empty
+        .iter()
+        .find(|folder| known.lines().any(|line| line == *folder))
+    {
+        return Err(FormatError(format!(
+            "{folder} was in use and is empty now. Mount its disk, or run `ottla storage format --ignore-formatted` if \
+             the disk was replaced"
         )));
     }
     let Some(cluster_id) = found
@@ -198,6 +228,19 @@ mod tests {
         assert_eq!(ids[0].cluster_id, ids[1].cluster_id);
         let three = folder.path().join("three");
         assert!(run(&[], &[&three, &one]).is_err_and(|line| line.contains("holds no metadata log")));
+    }
+
+    #[test]
+    fn a_log_dir_whose_disk_is_not_mounted_is_not_formatted_again() {
+        let folder = Scratch::make().unwrap();
+        let (one, two) = (folder.path().join("one"), folder.path().join("two"));
+        run(&[], &[&one, &two]).expect("formatted");
+        fs::remove_dir_all(&two).expect("a folder");
+        for _ in 0..2 {
+            assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("was in use and is empty now")));
+        }
+        assert_eq!(run(&[], &[&one]), Ok(None), "it was taken out of log.dirs");
+        assert!(run(&[], &[&one, &two]).is_ok(), "and added as a new one");
     }
 
     #[test]
