@@ -148,7 +148,7 @@ impl Partition {
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = held.log.high_watermark();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
-                || leader.expand(high_watermark, &self.brokers.active());
+                || leader.expand(fetch.id, high_watermark, &self.brokers.active());
             Ok(News { isr_wanted, cut })
         })
     }

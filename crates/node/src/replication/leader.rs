@@ -100,6 +100,11 @@ impl Leader {
             self.proposed = None;
         }
         self.partition_epoch = known.partition_epoch;
+        // The controller removes a replica whose log dir has failed. Commits must not wait for it as if it were about to join.
+        let has_left = |id: &NodeId| self.isr.contains(id) && !known.isr.contains(id);
+        for follower in self.followers.iter_mut().filter(|follower| has_left(&follower.id)) {
+            (follower.log, follower.caught_up) = (None, None);
+        }
         self.isr.clone_from(&known.isr);
         self.set_followers(&known.replicas, now);
     }
@@ -244,26 +249,19 @@ impl Leader {
         starts.min().map_or(own_start, |lowest| lowest.min(own_start))
     }
 
-    /// Proposes to add followers to the ISR that have all committed records. Returns whether there is a new proposal.
-    pub fn expand(&mut self, high_watermark: Offset, active: &ActiveBrokers) -> bool {
-        if self.proposed.is_some() {
+    /// Proposes to add the follower that has just fetched to the ISR, if it has all committed records. Returns whether
+    /// there is a new proposal. Earlier fetches of other followers prove nothing, because their disks may have failed since.
+    pub fn expand(&mut self, id: NodeId, high_watermark: Offset, active: &ActiveBrokers) -> bool {
+        if self.proposed.is_some() || self.isr.contains(&id) {
             return false;
         }
-        let in_sync = |follower: &&Follower| {
-            let has_all = |end| end >= high_watermark && end >= self.epoch_start;
-            !self.isr.contains(&follower.id) && follower.end().is_some_and(has_all) && follower.may_join(active)
-        };
-        let joining: Vec<NodeId> = self
-            .followers
-            .iter()
-            .filter(in_sync)
-            .map(|follower| follower.id)
-            .collect();
-        if joining.is_empty() {
-            return false;
+        let has_all = |end| end >= high_watermark && end >= self.epoch_start;
+        let follower = self.followers.iter().find(|follower| follower.id == id);
+        let joins = follower.is_some_and(|follower| follower.end().is_some_and(has_all) && follower.may_join(active));
+        if joins {
+            self.proposed = Some(self.isr.iter().copied().chain([id]).collect());
         }
-        self.proposed = Some(self.isr.iter().copied().chain(joining).collect());
-        true
+        joins
     }
 
     /// Whether the follower has not fetched yet in this leader epoch.

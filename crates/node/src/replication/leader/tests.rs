@@ -86,17 +86,26 @@ fn a_follower_with_all_committed_records_joins_the_isr_and_is_waited_for() {
     let mut world = World::new(&[1, 2]);
     world.fetch(2, 100).unwrap();
     world.fetch(3, 99).unwrap();
-    assert!(!world.leader.expand(100, &world.active), "it lacks a committed record");
-    assert!(!world.leader.expand(50, &world.active), "it has not reached this epoch");
+    assert!(
+        !world.leader.expand(3, 100, &world.active),
+        "it lacks a committed record"
+    );
+    assert!(
+        !world.leader.expand(3, 50, &world.active),
+        "it has not reached this epoch"
+    );
     world.fetch(3, 100).unwrap();
     world.active.remove(&3);
-    assert!(!world.leader.expand(100, &world.active), "its broker is fenced");
+    assert!(!world.leader.expand(3, 100, &world.active), "its broker is fenced");
     world.active.insert(3, 31);
-    assert!(!world.leader.expand(100, &world.active), "its broker has started again");
+    assert!(
+        !world.leader.expand(3, 100, &world.active),
+        "its broker has started again"
+    );
     world.active.insert(3, 30);
-    assert!(world.leader.expand(100, &world.active));
+    assert!(world.leader.expand(3, 100, &world.active));
     assert_eq!(world.proposed(), Some(vec![(1, 10), (2, 20), (3, 30)]));
-    assert!(!world.leader.expand(100, &world.active), "one change at a time");
+    assert!(!world.leader.expand(3, 100, &world.active), "one change at a time");
     // The controller may have accepted the proposal already, so broker 3 must have the records, too.
     world.leader.appended(110);
     world.now = world.now + 2 * LAG;
@@ -154,7 +163,7 @@ fn the_controllers_error_decides_whether_an_isr_change_stays_pending() {
     ] {
         let mut world = World::new(&[1, 2]);
         world.fetch(3, 100).unwrap();
-        world.leader.expand(100, &world.active);
+        world.leader.expand(3, 100, &world.active);
         let asked = world.leader.proposal(10).unwrap();
         assert_eq!(world.leader.refused(&asked, why), again, "{why:?}");
         assert_eq!(world.proposed().is_some(), stands, "{why:?}");
@@ -174,7 +183,7 @@ fn old_metadata_does_not_cancel_a_pending_isr_expansion() {
     world.leader.appended(200);
     world.fetch(2, 150).unwrap();
     world.fetch(3, 100).unwrap();
-    assert!(world.leader.expand(100, &world.active));
+    assert!(world.leader.expand(3, 100, &world.active));
     let asked = world.leader.proposal(10).unwrap();
     world.now = world.now + 2 * LAG;
     // This metadata has no newer partition epoch, so the proposal stays open.
@@ -201,4 +210,18 @@ fn a_replica_that_has_lost_committed_records_leaves_the_isr_at_once() {
     assert!(world.leader.expel(&fetch(40), 100));
     assert_eq!(world.proposed(), Some(vec![(1, 10), (2, -1)]));
     assert!(!world.leader.expel(&fetch(40), 100), "the controller was asked already");
+}
+
+#[test]
+fn a_replica_that_the_controller_has_removed_from_the_isr_returns_only_by_a_fetch_of_its_own() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.fetch(2, 100).unwrap();
+    world.fetch(3, 100).unwrap();
+    world.leader.update(&known(&[1, 2], 1), world.now);
+    world.leader.appended(110);
+    world.fetch(2, 110).unwrap();
+    assert!(!world.leader.expand(2, 100, &world.active));
+    assert_eq!(world.committed(), Some(110), "it is not waited for");
+    world.fetch(3, 110).unwrap();
+    assert!(world.leader.expand(3, 110, &world.active));
 }
