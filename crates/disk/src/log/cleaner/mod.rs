@@ -122,10 +122,14 @@ impl Log {
             now,
             report: CleanReport::default(),
         };
+        let first_segment = || self.segments().first().map(|first| first.base_offset);
+        let began_at = first_segment();
         let done = work.clean(dirt);
+        // An I/O error means nothing if the log was truncated, moved, closed or shortened by retention, because its files
+        // may be gone.
+        let has_changed = work.is_outdated() || first_segment() != began_at;
         match done {
-            // An I/O error means nothing if the log was truncated, moved or closed, because its files may be gone.
-            Err(CleanError::Io(_) | CleanError::Damaged { .. }) if work.is_outdated() => Err(CleanError::Stopped),
+            Err(CleanError::Io(_) | CleanError::Damaged { .. }) if has_changed => Err(CleanError::Stopped),
             done => done.map(|()| work.report),
         }
     }

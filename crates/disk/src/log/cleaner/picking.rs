@@ -21,8 +21,8 @@ impl Drop for Dirty {
     }
 }
 
-/// Delay before a log is compacted again after its disk was full.
-const FULL_DISK_MS: i64 = 60_000;
+/// Delay before a log is compacted again after an I/O error, for example a full disk or too many open files.
+const RETRY_MS: i64 = 60_000;
 
 impl Dirty {
     pub fn name(&self) -> &Arc<str> {
@@ -33,11 +33,9 @@ impl Dirty {
         let done = self.log.clean(&self.dirt, limits, brake, now);
         match &done {
             Ok(_) | Err(CleanError::Stopped | CleanError::Failed(_)) => {}
-            Err(CleanError::Io(error)) if error.kind() == io::ErrorKind::StorageFull => {
-                self.log.cleaning.rest_until(now.saturating_add(FULL_DISK_MS));
-            }
+            Err(CleanError::Io(_)) => self.log.cleaning.rest_until(now.saturating_add(RETRY_MS)),
             // The next attempt would fail in the same way, so the log is not compacted until the next start.
-            Err(CleanError::Io(_) | CleanError::Damaged { .. }) => self.log.cleaning.rest_until(Timestamp::MAX),
+            Err(CleanError::Damaged { .. }) => self.log.cleaning.rest_until(Timestamp::MAX),
         }
         done
     }

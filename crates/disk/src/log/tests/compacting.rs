@@ -415,6 +415,13 @@ fn compaction_is_abandoned_if_the_log_is_truncated_or_deleted_meanwhile() {
             world.log.delete_records(30).unwrap();
             assert!(world.log.apply_retention(NOW).unwrap() > 0);
         }),
+        ("shortened, and the files are gone", |world| {
+            world.log.delete_records(190).unwrap();
+            let segments = world.log.segments();
+            assert!(world.log.apply_retention(NOW).unwrap() > 0);
+            world.log.delete_expired_files(Timestamp::MAX).unwrap();
+            segments.iter().for_each(|segment| segment.close());
+        }),
     ] {
         let world = compacted();
         for offset in 0..200 {
