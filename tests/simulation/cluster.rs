@@ -274,6 +274,9 @@ impl Cluster {
                 // A transaction counts only with its marker, which may be at any later offset, so every record of this topic may be lost.
                 let lost_from = if partition.topic == &PARTS { 0 } else { end };
                 self.history.forgive_from(partition, lost_from);
+                if end == 0 {
+                    self.history.forgive_first_segment(partition);
+                }
             }
         }
         disk::lose_power(node, &self.folder(node)).expect("the folder of a dead node");

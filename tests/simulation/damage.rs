@@ -74,7 +74,8 @@ impl Damage {
                 fs::remove_dir_all(&folder)?;
                 cluster.format(node);
             }
-            Damage::OldFolder if copy.exists() => {
+            // A copy that has only just begun is no folder of a node yet.
+            Damage::OldFolder if copy.join("meta.properties").exists() => {
                 fs::remove_dir_all(&folder)?;
                 copy_folder(&copy, &folder)?;
             }

@@ -2,7 +2,7 @@
 
 use crate::topics::{Keeping, Partition};
 use ottla_base::system::Instant;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::hash::Hasher;
 use std::sync::Mutex;
@@ -27,6 +27,8 @@ struct State {
     made: BTreeMap<String, Instant>,
     /// Records below this offset may have been deleted by DeleteRecords.
     deleted: BTreeMap<Partition, i64>,
+    /// Partitions of a single node whose first segment was not flushed yet when the power failed.
+    may_begin_later: BTreeSet<Partition>,
     wrong: Vec<String>,
     /// Faults of this run, printed if it fails.
     faults: Vec<String>,
@@ -134,6 +136,16 @@ impl History {
         let is_kept = |place: &RecordPosition| place.0 != partition || place.1 < offset;
         state.acknowledged.retain(|place, _| is_kept(place));
         state.read.retain(|place, _| is_kept(place));
+    }
+
+    /// The first segment was not flushed and had no other copy, so the log may begin with a later one.
+    pub fn forgive_first_segment(&self, partition: Partition) {
+        self.lock().may_begin_later.insert(partition);
+    }
+
+    /// Whether the log start offset must still be 0.
+    pub fn must_begin_at_zero(&self, partition: Partition) -> bool {
+        partition.topic.loses_nothing() && !self.lock().may_begin_later.contains(&partition)
     }
 
     /// Final check of one partition. `all` has all its records by offset.

@@ -188,7 +188,7 @@ pub async fn read_all(partition: Partition, history: &History) -> BTreeMap<i64, 
     let mut client = Client::new("judge", partition.topic.name);
     loop {
         let at = earliest(&mut client, partition).await;
-        if at > 0 && partition.topic.loses_nothing() {
+        if at > 0 && history.must_begin_at_zero(partition) {
             history.wrong(format_args!(
                 "{partition} begins at {at}, though nobody has deleted anything"
             ));
