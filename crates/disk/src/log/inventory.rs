@@ -27,6 +27,8 @@ pub struct Inventory {
     pub segments: BTreeMap<Offset, Files>,
     pub snapshots: BTreeMap<Offset, PathBuf>,
     pub has_epochs: bool,
+    /// Whether an earlier start ended before it had checked the open transactions.
+    pub is_unchecked: bool,
     /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion was under way.
     missing: Vec<Offset>,
     /// Files with names that neither Kafka nor Ottla uses.
@@ -122,6 +124,8 @@ impl Inventory {
     fn note_other(&mut self, name: String) {
         if name == folder::EPOCHS {
             self.has_epochs = true;
+        } else if name == folder::UNCHECKED {
+            self.is_unchecked = true;
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
             && name != "quorum-state"

@@ -84,6 +84,7 @@ impl Log {
             untrusted_lists: Vec::new(),
             doubtful: None,
             epochs_are_new: false,
+            was_unchecked: inventory.is_unchecked,
         };
         opening.note_strange(&inventory);
         opening.recall_doubt()?;
@@ -133,6 +134,8 @@ struct Opening<'a> {
     doubtful: Option<Offset>,
     /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
     epochs_are_new: bool,
+    /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
+    was_unchecked: bool,
 }
 
 impl Opening<'_> {
@@ -294,6 +297,7 @@ impl Opening<'_> {
         }
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
+        let may_lack_markers = self.note_unchecked(&producers)?;
         Ok(Beginning {
             settings: self.settings.clone(),
             segments,
@@ -305,9 +309,25 @@ impl Opening<'_> {
             producers,
             last_snapshot,
             doubtful: self.copied_from(end_offset),
-            may_lack_markers: (!self.how.clean && self.how.extent_at_stop.is_none()) || self.report.lost_from.is_some(),
+            may_lack_markers,
             now: self.how.now,
         })
+    }
+
+    /// Whether a transaction may be open only because its marker was lost. This is stored until the transactions were
+    /// checked, because the next start may find nothing wrong any more.
+    fn note_unchecked(&self, producers: &Producers) -> io::Result<bool> {
+        let lost_power = !self.how.clean && self.how.extent_at_stop.is_none();
+        let may_have_lost = lost_power || self.report.lost_from.is_some() || self.was_unchecked;
+        let is_unchecked = may_have_lost && producers.ongoing().next().is_some();
+        let path = self.folder.named(folder::UNCHECKED);
+        if is_unchecked && !self.was_unchecked {
+            // Not flushed: after another power failure, the transactions are checked anyway.
+            replace(&path, &[], false)?;
+        } else if !is_unchecked && self.was_unchecked {
+            remove_if_there(&path)?;
+        }
+        Ok(is_unchecked)
     }
 
     /// The offset from which the log will be copied again from the leader.

@@ -542,6 +542,12 @@ impl Log {
         self.may_lack_markers
     }
 
+    /// Notes that all transactions that were open at the start have ended, so that the next start does not check again.
+    pub fn markers_are_complete(&self) {
+        // If the file stays, the next start only checks once more.
+        let _ = replace::remove_if_there(&self.folder.named(folder::UNCHECKED));
+    }
+
     /// Makes open transactions refuse records while `holds` is set. Otherwise new records could join a transaction whose marker was lost.
     pub fn hold_transactions(&self, holds: bool) {
         self.holds_transactions.store(holds, Ordering::Release);

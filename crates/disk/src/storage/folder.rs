@@ -17,6 +17,8 @@ pub const EPOCHS: &str = "leader-epoch-checkpoint";
 pub const METADATA: &str = "partition.metadata";
 /// Not a file of Kafka: the first offset from which records of this replica are missing or damaged, until they are copied again.
 pub const DOUBTFUL: &str = ".ottla_doubtful";
+/// An empty file that exists while open transactions must be checked, because their markers may have been lost.
+pub const UNCHECKED: &str = ".ottla_unchecked";
 
 /// The current path of a partition's folder.
 #[derive(Debug)]

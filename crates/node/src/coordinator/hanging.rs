@@ -10,6 +10,7 @@ use crate::quorum::observer::Published;
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
 use crate::replication::transactions::{Ending, Proof};
+use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
@@ -123,6 +124,9 @@ impl Hanging {
                 continue;
             }
             self.release(held);
+            if open.is_empty() {
+                return may_take_long(|| held.iter().for_each(|log| log.markers_are_complete()));
+            }
             sleep(pause).await;
             pause = LONGEST_PAUSE.min(pause * 2);
         }

@@ -325,3 +325,17 @@ fn restarts_do_not_keep_a_silent_producer_from_expiring() {
         assert_eq!(world.log.producer(7).is_some(), is_known);
     }
 }
+
+#[test]
+fn open_transactions_remain_suspect_after_a_power_failure_until_a_start_has_checked_them() {
+    let mut world = World::new();
+    world.append(&transactional(7, 0, 0)).unwrap();
+    world.restart();
+    assert!(!world.log.may_lack_markers());
+    world.crash();
+    world.restart();
+    assert!(world.log.may_lack_markers(), "the first start did not get to the check");
+    world.log.markers_are_complete();
+    world.restart();
+    assert!(!world.log.may_lack_markers());
+}
