@@ -24,6 +24,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 const OFFSETS: &str = "__consumer_offsets";
+const UNKNOWN_SERVER_ERROR: i16 = -1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const NOT_COORDINATOR: i16 = 16;
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -105,51 +106,56 @@ fn committed_offset(broker: &Broker) -> i64 {
     answer.topics[0].partitions[0].committed_offset
 }
 
-/// Checks the error codes of a response to `names`: only the topic `t` exists.
-fn assert_only_t_is_known<'a>(rows: impl Iterator<Item = (&'a str, i16)>) {
+/// Checks the error codes of a response to `names`: the topic `t` has `expected`, and all others are unknown.
+fn assert_errors<'a>(rows: impl Iterator<Item = (&'a str, i16)>, expected: i16) {
     let (known, unknown): (Vec<_>, Vec<_>) = rows.partition(|(topic, _)| *topic == "t");
-    assert_eq!(
-        known.iter().map(|(_, error)| *error).collect::<BTreeSet<_>>(),
-        [0].into()
-    );
+    let errors: BTreeSet<_> = known.iter().map(|(_, error)| *error).collect();
+    assert_eq!(errors, [expected].into());
     assert_eq!(unknown.len(), 100_000);
     assert!(unknown.iter().all(|(_, error)| *error == UNKNOWN_TOPIC_OR_PARTITION));
 }
 
 /// Many unknown topic names, followed by one known name many times.
-fn names() -> impl Iterator<Item = String> {
+fn names(repeats: usize) -> impl Iterator<Item = String> {
     let unknown = (0..100_000).map(|number| format!("u{number}"));
-    unknown.chain((0..50_000).map(|_| "t".to_owned()))
+    unknown.chain((0..repeats).map(|_| "t".to_owned()))
 }
 
+/// The commits of this many rows fit into one batch.
+const FEW: usize = 100;
+/// The commits of this many rows do not fit into one batch, so the coordinator refuses all of them.
+const TOO_MANY: usize = 50_000;
+
 #[test]
-fn offsets_of_a_hundred_thousand_topics_are_committed_and_deleted() {
+fn offsets_among_a_hundred_thousand_topics_are_committed_and_deleted_if_they_fit_into_a_batch() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let topics = names().map(|name| OffsetCommitRequestTopic {
-        name: name.into(),
-        partitions: vec![OffsetCommitRequestPartition {
-            committed_offset: 7,
+    for (repeats, error, offset) in [(TOO_MANY, UNKNOWN_SERVER_ERROR, 0), (FEW, 0, 7)] {
+        let topics = names(repeats).map(|name| OffsetCommitRequestTopic {
+            name: name.into(),
+            partitions: vec![OffsetCommitRequestPartition {
+                committed_offset: 7,
+                ..Default::default()
+            }],
             ..Default::default()
-        }],
-        ..Default::default()
-    });
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: topics.collect(),
-        ..Default::default()
-    };
-    for answer in from_four::<_, OffsetCommitResponse>(&broker, 8, &request) {
-        assert_only_t_is_known(answer.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
+        });
+        let request = OffsetCommitRequest {
+            group_id: "g".into(),
+            generation_id_or_member_epoch: -1,
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        for answer in from_four::<_, OffsetCommitResponse>(&broker, 8, &request) {
+            let rows = answer
+                .topics
                 .iter()
-                .map(|partition| (topic.name.as_str(), partition.error_code))
-        }));
+                .flat_map(|topic| topic.partitions.iter().map(|row| (topic.name.as_str(), row.error_code)));
+            assert_errors(rows, error);
+        }
+        assert_eq!(committed_offset(&broker), offset, "{repeats}");
     }
-    assert_eq!(committed_offset(&broker), 7);
-    let topics = names().map(|name| OffsetDeleteRequestTopic {
+    // Tombstones are smaller, so even this many of them fit.
+    let topics = names(TOO_MANY).map(|name| OffsetDeleteRequestTopic {
         name: name.into(),
         partitions: vec![OffsetDeleteRequestPartition::default()],
     });
@@ -158,12 +164,12 @@ fn offsets_of_a_hundred_thousand_topics_are_committed_and_deleted() {
         topics: topics.collect(),
     };
     for answer in from_four::<_, OffsetDeleteResponse>(&broker, 0, &request) {
-        assert_only_t_is_known(answer.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|partition| (topic.name.as_str(), partition.error_code))
-        }));
+        assert_eq!(answer.error_code, 0);
+        let rows = answer
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|row| (topic.name.as_str(), row.error_code)));
+        assert_errors(rows, 0);
     }
     assert_eq!(committed_offset(&broker), -1);
 }
