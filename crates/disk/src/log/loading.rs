@@ -367,7 +367,7 @@ impl LogDirs {
             high_watermark: offset(&found.checkpoints.high_watermarks),
             replicated: !found.is_future && catalogue.is_replicated(&found.topic, found.partition),
             extent_at_stop: found.extent_at_stop(&key, topic_id),
-            lists_are_kept: found.dir.last_stop.known_here,
+            is_own: found.dir.last_stop.known_here,
             now,
         };
         let topic_partition: (&str, PartitionId) = (&found.topic, found.partition);

@@ -41,8 +41,9 @@ pub struct OpenHow {
     pub replicated: bool,
     /// The least that the log contained when the last process ended; `None` if unknown.
     pub extent_at_stop: Option<Extent>,
-    /// Whether every closed segment of a log with transactions has a transaction index, even an empty one. Kafka writes no empty ones.
-    pub lists_are_kept: bool,
+    /// Whether Ottla has used the log dir before. Unlike Kafka, it writes empty transaction indexes, too, and relies on
+    /// the leader epochs to hold the log start offset.
+    pub is_own: bool,
     pub now: Timestamp,
 }
 
@@ -179,6 +180,11 @@ impl Opening<'_> {
         (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
         self.look_for_missing_segments(&inventory, &epochs)?;
         let mut segments = self.segments(&inventory)?;
+        if !self.how.is_own && self.start_by_epochs(&segments, &epochs)?.is_some() {
+            // If Kafka loses this file, it begins a new one at the log end. That must not pass for DeleteRecords.
+            self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
+            (epochs, self.epochs_are_new) = (Epochs::default(), true);
+        }
         let snapshots = std::mem::take(&mut inventory.snapshots);
         let first_scanned = self.first_scanned(&segments)?;
         if self.epochs_are_new {
@@ -276,15 +282,8 @@ impl Opening<'_> {
         mut producers: Producers,
     ) -> io::Result<Beginning> {
         let base = segments.first().map_or(0, |first| first.base_offset);
-        // DeleteRecords leaves its mark in two files, the checkpoint of log start offsets and the leader epochs; the higher offset counts. The start of the
-        // first epoch is ignored in two cases. If no record lies before it, it is only the first record that compaction has left. If the epochs were rebuilt,
-        // it is only the first batch that can still be read.
-        let by_epochs = epochs.entries().first().map_or(0, |entry| entry.start);
-        let mut log_start = base.max(self.how.log_start);
-        let is_told = by_epochs > log_start && !self.epochs_are_new;
-        if is_told && first_offset(&segments)?.is_some_and(|first| first < by_epochs) {
-            log_start = by_epochs;
-        }
+        let by_epochs = self.start_by_epochs(&segments, &epochs)?;
+        let log_start = by_epochs.unwrap_or(base.max(self.how.log_start));
         if log_start > end_offset {
             // The log start offset is only moved past records that were deleted on purpose, so the remaining ones can go.
             for segment in &segments {
@@ -312,6 +311,19 @@ impl Opening<'_> {
             may_lack_markers,
             now: self.how.now,
         })
+    }
+
+    /// The start of the first leader epoch, if DeleteRecords has moved it beyond the checkpoint of log start offsets.
+    ///
+    /// It means nothing in two cases. If no record lies before it, it is only the first record that compaction has left.
+    /// If the epochs were rebuilt, it is only the first batch that can still be read.
+    fn start_by_epochs(&self, segments: &[Arc<Segment>], epochs: &Epochs) -> io::Result<Option<Offset>> {
+        let base = segments.first().map_or(0, |first| first.base_offset);
+        let start = epochs.entries().first().map_or(0, |entry| entry.start);
+        if self.epochs_are_new || start <= base.max(self.how.log_start) {
+            return Ok(None);
+        }
+        Ok(first_offset(segments)?.filter(|first| *first < start).map(|_| start))
     }
 
     /// Whether a transaction may be open only because its marker was lost. This is stored until the transactions were
@@ -525,7 +537,7 @@ impl Opening<'_> {
                 Some(next) => saw_transactions(snapshots.get(&next.base_offset))?.unwrap_or(has_transactions),
                 None => has_transactions,
             };
-            if had_transactions && self.how.lists_are_kept {
+            if had_transactions && self.how.is_own {
                 self.untrusted_lists.push(segment.base_offset);
             } else if had_transactions {
                 segment.txn_index.file.create()?;

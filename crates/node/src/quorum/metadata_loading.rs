@@ -168,7 +168,7 @@ fn open_log(
         high_watermark: from,
         replicated: false,
         extent_at_stop: None,
-        lists_are_kept: false,
+        is_own: false,
         now,
     };
     let (log, report) = Log::open(place, Arc::new(settings.for_log()), &how)?;

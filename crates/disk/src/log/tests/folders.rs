@@ -819,3 +819,17 @@ fn a_stop_with_a_full_disk_loses_nothing() {
         );
     }
 }
+
+#[test]
+fn leader_epochs_that_kafka_has_begun_anew_do_not_move_the_log_start() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    std::fs::write(broker.path("one/t-0/leader-epoch-checkpoint"), "0\n1\n2 20\n").unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 0);
+    broker.dirs.begin(Uuid::ONE);
+    let (broker, _) = broker.restart(true);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 0, "the file was repaired");
+}

@@ -166,7 +166,7 @@ impl World {
             high_watermark: known.high_watermark,
             replicated: known.replicated,
             extent_at_stop: known.extent_at_stop,
-            lists_are_kept: true,
+            is_own: true,
             now: self.now,
         };
         let (log, report) = Log::open(place(&self.folder), Arc::new(self.settings.clone()), &how).unwrap();
