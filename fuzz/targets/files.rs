@@ -129,7 +129,7 @@ pub fn partition(data: &[u8]) {
             high_watermark: known,
             replicated: false,
             extent_at_stop: None,
-            lists_are_kept: true,
+            is_own: true,
             now: NOW,
         };
         let opened = Log::open(place(&folder), settings(), &how);
