@@ -10,7 +10,7 @@ use crate::storage::replace::{read_small, remove_if_there};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{Offset, Timestamp};
+use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -47,6 +47,7 @@ impl Load<'_> {
     pub fn producers(&mut self, snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<(Producers, Offset)> {
         let begins = self.segments.first().map_or(0, |first| first.base_offset);
         let (mut producers, snapshot) = self.latest(snapshots)?.unwrap_or((Producers::default(), begins));
+        self.date_appends(&mut producers);
         self.remember_older(&mut producers, snapshot)?;
         let mut replay = Replay::new(producers, Epochs::default(), self.now);
         for segment in self.overlapping(snapshot) {
@@ -59,6 +60,21 @@ impl Load<'_> {
             replay.walk(segment, from, self.until)?;
         }
         Ok((replay.producers, snapshot))
+    }
+
+    /// Uses the modification times of the segments, because the timestamps of records are set by clients.
+    fn date_appends(&self, producers: &mut Producers) {
+        let begins = self.segments.first().map_or(0, |first| first.base_offset);
+        let mut modified = BTreeMap::new();
+        producers.date_appends(|offset| {
+            let index = segment_of(self.segments, offset);
+            let Some(segment) = self.segments.get(index).filter(|_| offset >= begins) else {
+                return NO_TIMESTAMP;
+            };
+            *modified
+                .entry(index)
+                .or_insert_with(|| segment.modified().unwrap_or(self.now))
+        });
     }
 
     fn overlapping(&self, from: Offset) -> impl Iterator<Item = &Arc<Segment>> {

@@ -287,6 +287,16 @@ impl Producers {
         producers
     }
 
+    /// Estimates when each producer of a snapshot has last written, which the snapshot does not tell. Otherwise a broker
+    /// that restarts more often than `producer.id.expiration.ms` would never forget a producer. `written_by` returns a
+    /// time by which the record at an offset was in the log.
+    pub fn date_appends(&mut self, mut written_by: impl FnMut(Offset) -> Timestamp) {
+        for producer in self.known.values_mut() {
+            let latest = written_by(producer.last_offset()).max(producer.last_timestamp);
+            producer.last_append = producer.last_append.min(latest);
+        }
+    }
+
     /// Whether a recently active producer has written more batches than are remembered, fewer than five. `recent_ms` counts back from the latest timestamp of
     /// any producer.
     pub fn wants_older(&self, recent_ms: i64) -> bool {
@@ -494,9 +504,7 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
             (_, ..=-1) => Some(entry.timestamp),
             _ => None,
         },
-        // A snapshot has only the client's timestamp. With the time of the start instead, a broker that restarts more
-        // often than `producer.id.expiration.ms` would never forget a producer.
-        last_append: entry.timestamp.min(now),
+        last_append: now,
     };
     (entry.producer_id, producer)
 }

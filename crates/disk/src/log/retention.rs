@@ -9,7 +9,6 @@ use ottla_base::types::Timestamp;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 impl Log {
     /// Deletes the oldest segments, as the topic's retention settings demand, but never above the high watermark. Returns their number.
@@ -115,10 +114,7 @@ fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::
     let mut latest = segment.largest()?.timestamp;
     if latest < 0 {
         // No record has a timestamp, so the file's modification time counts.
-        let modified = segment.file()?.metadata()?.modified()?;
-        latest = modified
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_millis() as Timestamp);
+        latest = segment.modified()?;
     }
     Ok(now.saturating_sub(latest) > settings.retention_ms)
 }

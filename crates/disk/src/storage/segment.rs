@@ -26,6 +26,7 @@ use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 /// Settings for the files of a new segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -459,6 +460,12 @@ impl Segment {
         let by_offset = self.index.last()?.map(|entry| entry.last_offset);
         let latest = by_time.max(by_offset);
         Ok(latest.map_or(self.base_offset, |last| last.saturating_add(1)))
+    }
+
+    /// When the `.log` file was last written. Compaction keeps this time.
+    pub fn modified(&self) -> io::Result<Timestamp> {
+        let since = self.file()?.metadata()?.modified()?.duration_since(UNIX_EPOCH);
+        Ok(since.map_or(0, |since| since.as_millis() as Timestamp))
     }
 
     /// Closes the active segment: adds the largest timestamp to the time index and trims the files to their used length.

@@ -542,7 +542,10 @@ fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_
     world.append(&record(spec(7, 0, true), "k", Some("old"))).unwrap();
     world.log.roll(world.now).unwrap();
     fill(&world, "second");
-    world.append(&marker(7, 0, true)).unwrap();
+    world
+        .log
+        .append(&marker(7, 0, true), &How::coordinator(0), world.now)
+        .unwrap();
     world.put("k", Some("new"));
     world.log.expire_producers(Timestamp::MAX);
     for round in 0..4 {

@@ -7,6 +7,7 @@ use crate::storage::producer_snapshot::ProducerEntry;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::retain;
 use ottla_base::types::ErrorCode;
+use std::time::{Duration, UNIX_EPOCH};
 
 #[test]
 fn the_sequence_number_decides_whether_a_batch_is_new_duplicate_or_invalid() {
@@ -318,6 +319,10 @@ fn a_marker_that_compaction_has_emptied_still_ends_its_transaction() {
 fn restarts_do_not_keep_a_silent_producer_from_expiring() {
     let mut world = World::new();
     world.append(&produced(7, 0, 0)).unwrap();
+    let segment = std::fs::File::open(world.path("00000000000000000000.log")).unwrap();
+    segment
+        .set_modified(UNIX_EPOCH + Duration::from_millis(NOW as u64))
+        .unwrap();
     for is_known in [true, false] {
         world.now += world.settings.producer_id_expiration_ms * 2 / 3;
         world.restart();
