@@ -1,7 +1,7 @@
 //! Acknowledged records and offsets must survive a leader crash, and nothing may be acknowledged with too few in-sync replicas.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, DIRS, PATIENCE, led_by};
+use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT, led_by};
 use crate::support::log::batch;
 use crate::support::roles;
 use crate::support::roles::CLUSTER;
@@ -264,4 +264,42 @@ fn a_broker_stops_if_the_disk_with_its_metadata_log_fails() {
     let (in_order, said) = stops_without(DIRS[0], true);
     assert!(!in_order && said.contains("metadata"), "{said}");
     assert!(!said.contains("it goes on"), "{said}");
+}
+
+#[test]
+fn a_follower_on_a_failed_disk_stays_out_of_the_isr_of_a_quiet_partition() {
+    let mut cluster = Cluster::start(&[
+        ("replica.high.watermark.checkpoint.interval.ms", "100"),
+        ("replica.fetch.wait.max.ms", "20"),
+        PATIENT[0],
+    ]);
+    // One partition in each log dir of broker 3. Only the second dir can fail without ending the broker.
+    let topics = ["t", "u"];
+    for topic in topics {
+        cluster.create_topic(topic, &[1, 2, 3]);
+        assert_eq!(write(&mut cluster.client(1), topic, 1).0, 0);
+    }
+    let (home, mut client) = (cluster.home(3), cluster.client(1));
+    let failing = home.join(DIRS[1]);
+    let topic = topics
+        .into_iter()
+        .find(|topic| cluster.dirs(3, topic)[0] == failing)
+        .unwrap();
+    std::fs::rename(&failing, home.join("lost")).unwrap();
+    std::fs::write(&failing, "").unwrap();
+    let has_isr = |isr: &'static [i32]| {
+        move |metadata: &MetadataResponse| {
+            let mut all = metadata
+                .topics
+                .iter()
+                .filter(|known| known.name.as_deref() == Some(topic));
+            all.any(|known| known.partitions[0].offline_replicas.contains(&3) && known.partitions[0].isr_nodes == isr)
+        }
+    };
+    client.metadata_when(has_isr(&[1, 2])).unwrap();
+    // Broker 3 fetches many times while broker 2 stops and starts.
+    assert!(cluster.take(2).stop().0);
+    client.metadata_when(has_isr(&[1])).unwrap();
+    cluster.start_broker(2);
+    client.metadata_when(has_isr(&[1, 2])).unwrap();
 }

@@ -140,6 +140,15 @@ impl Followed {
         self.touched.insert(*key);
     }
 
+    /// Fetches no partition before its log has been looked up again.
+    pub fn forget_logs(&mut self) {
+        for (key, one) in &mut self.partitions {
+            one.standing = None;
+            self.waiting.insert(*key);
+            self.touched.insert(*key);
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }

@@ -45,6 +45,8 @@ pub struct Fetcher {
     failures: u32,
     /// Whether to wait for the next response even if new partitions arrive. Set if the last response had many records or was not waited for.
     busy: bool,
+    /// Value of `Replicas::failures` when the logs were looked up.
+    failed_logs: usize,
 }
 
 /// What was requested for a partition, and the response.
@@ -70,6 +72,7 @@ impl Fetcher {
             broker_epoch,
             failures: 0,
             busy: false,
+            failed_logs: 0,
         }
     }
 
@@ -91,7 +94,13 @@ impl Fetcher {
     }
 
     /// Looks up the state of logs that are new to this fetcher. Some of them must be created first.
-    fn look(&self) {
+    fn look(&mut self) {
+        // A partition without new records is fetched without a look at its log. If its disk has failed, those fetches
+        // would keep it in the ISR.
+        let failed_logs = self.around.replicas.failures();
+        if std::mem::replace(&mut self.failed_logs, failed_logs) != failed_logs {
+            self.post.followed.lock().forget_logs();
+        }
         let unknown = self.post.followed.lock().unknown(self.now());
         for (key, epoch) in unknown {
             match self.act(&key, |partition| partition.standing(epoch)) {

@@ -13,6 +13,7 @@ use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A partition whose log must still be created.
 #[derive(Clone)]
@@ -50,6 +51,8 @@ type Key = (Uuid, PartitionId);
 pub struct Replicas {
     held: RwLock<HashMap<Key, Held>>,
     make: Make,
+    /// How many partitions were taken offline so far.
+    failures: AtomicUsize,
 }
 
 impl Replicas {
@@ -57,6 +60,7 @@ impl Replicas {
         Replicas {
             held: RwLock::default(),
             make,
+            failures: AtomicUsize::new(0),
         }
     }
 
@@ -137,7 +141,14 @@ impl Replicas {
 
     /// Marks a partition whose log dir has failed. Clients then get a storage error instead of being sent to another broker.
     pub fn take_offline(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
-        here(self.put((topic_id, index), Held::Offline))
+        let partition = here(self.put((topic_id, index), Held::Offline));
+        self.failures.fetch_add(1, Ordering::Release);
+        partition
+    }
+
+    /// A number that changes whenever a partition is taken offline.
+    pub fn failures(&self) -> usize {
+        self.failures.load(Ordering::Acquire)
     }
 
     pub fn remove(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
