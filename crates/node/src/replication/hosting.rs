@@ -370,6 +370,12 @@ impl Hosting {
                 }
             }
         }
+        // The failed dir may have been the target of a move that the controller already knows of.
+        for partition in self.replicas.all() {
+            if partition.directory_on_record() == failed.dir.id() {
+                self.withdraw_move(&partition.topic, partition.index);
+            }
+        }
     }
 
     /// Starts to move a log to another log dir of this broker. A refusal has the same error code as in Kafka.

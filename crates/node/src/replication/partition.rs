@@ -196,6 +196,11 @@ impl Partition {
         }
     }
 
+    /// The log dir of this replica according to the controller.
+    pub fn directory_on_record(&self) -> Option<Uuid> {
+        self.held().directory
+    }
+
     /// Whether the controller has another log dir on record for this replica.
     pub fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
         let nowhere = [directory::UNASSIGNED, directory::MIGRATING, directory::LOST, directory];

@@ -187,14 +187,16 @@ async fn a_cancelled_move_is_reported_even_if_the_metadata_does_not_show_the_new
 }
 
 #[tokio::test]
-async fn a_log_dir_that_fails_just_before_a_log_moves_is_reported_as_the_dir_of_that_log() {
-    let folder = Scratch::make().unwrap();
-    let broker = about_to_move(&folder).await;
-    after(&broker, TWO, vec![NODE, OTHER]).await;
-    let dir = broker.hosting.dirs.dirs()[0].clone();
-    let (lost, reason) = (broker.hosting.dirs.fail(&dir), String::new());
-    broker.hosting.lose(&FailedDir { dir, reason, lost });
-    assert_eq!(broker.placed().await, [ONE]);
+async fn if_either_log_dir_fails_just_before_a_log_moves_the_controller_learns_where_the_log_is() {
+    for failing in [0, 1] {
+        let folder = Scratch::make().unwrap();
+        let broker = about_to_move(&folder).await;
+        after(&broker, TWO, vec![NODE, OTHER]).await;
+        let dir = broker.hosting.dirs.dirs()[failing].clone();
+        let (lost, reason) = (broker.hosting.dirs.fail(&dir), String::new());
+        broker.hosting.lose(&FailedDir { dir, reason, lost });
+        assert_eq!(broker.placed().await, [ONE], "{failing}");
+    }
 }
 
 #[tokio::test]
