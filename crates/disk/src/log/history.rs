@@ -36,10 +36,13 @@ const RECENT_MS: i64 = 600_000;
 /// In a compacted log, a snapshot of an earlier segment may have a transaction as open whose marker was removed since.
 /// Without a snapshot the whole log is read, in which each remaining record of a transaction still has its marker.
 pub fn oldest_snapshot(segments: &[Arc<Segment>], untouched: Offset, settings: &LogSettings) -> Offset {
-    let segment = segments.get(segment_of(segments, untouched));
-    segment
-        .filter(|_| settings.batches.compacted)
-        .map_or(0, |segment| segment.base_offset)
+    if !settings.batches.compacted {
+        return 0;
+    }
+    // `untouched` may be too low, because its checkpoint was lost. So the snapshot of the first segment counts only if
+    // that is the active one.
+    let index = segment_of(segments, untouched).max(1);
+    segments.get(index).map_or(0, |segment| segment.base_offset)
 }
 
 impl Load<'_> {
