@@ -4,6 +4,7 @@ use crate::cluster::{Cluster, brokers};
 use crate::history::History;
 use ottla_base::record::batch::batches;
 use ottla_base::system::simulated::disk;
+use ottla_base::system::simulated::hosts::HostId;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -121,6 +122,12 @@ pub fn flushed_end(folder: &Path) -> i64 {
         }
     }
     end
+}
+
+/// The log end offset in the folder `topic-n` of one broker; `None` if the log cannot be read.
+pub fn end_of(cluster: &Cluster, node: HostId, folder: &str) -> Option<i64> {
+    let content = content_of(&cluster.folder(node).join(folder));
+    content.ok().map(|content| content.end)
 }
 
 /// Compares the folder `topic-n` of all brokers.

@@ -120,7 +120,7 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
     }
 }
 
-/// Runs each story once.
+/// Runs each story once, and those that guard a rule once more without it.
 pub fn tell_stories() -> ExitCode {
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     on_all_cores(|| {
@@ -138,25 +138,27 @@ pub fn tell_stories() -> ExitCode {
         stories::ALL.len(),
         failed.len()
     );
-    if failed.is_empty() {
+    if break_rules_of_stories() == 0 && failed.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
 }
 
+/// Plays the stories of `RULES_OF_STORIES` without their rules. Returns how many of them did not notice.
+fn break_rules_of_stories() -> usize {
+    let is_unnoticed = |(rule, story): &(&str, &str)| {
+        let is_unnoticed = run_alone(&["--story", story], Some(rule)).is_ok();
+        let not = if is_unnoticed { "NOT " } else { "" };
+        println!("without {rule}: {not}noticed by story {story}");
+        is_unnoticed
+    };
+    RULES_OF_STORIES.into_iter().filter(is_unnoticed).count()
+}
+
 /// Tests the checker itself: with each rule switched off, some seed or story must fail.
 pub fn break_rules(from: u64) -> ExitCode {
-    let mut unnoticed = 0;
-    for (rule, story) in RULES_OF_STORIES {
-        match run_alone(&["--story", story], Some(rule)) {
-            Err(_) => println!("without {rule}: noticed by story {story}"),
-            Ok(_) => {
-                println!("without {rule}: NOT noticed by story {story}");
-                unnoticed += 1;
-            }
-        }
-    }
+    let mut unnoticed = break_rules_of_stories();
     for rule in RULES {
         let (next, noticed) = (AtomicU64::new(from), Mutex::new(None));
         on_all_cores(|| {

@@ -3,7 +3,7 @@
 use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
-use crate::cluster::{CONTROLLER, Cluster, Shape, brokers};
+use crate::cluster::{CONTROLLER, Cluster, Shape};
 use crate::committers::Committer;
 use crate::damage::{Damage, PAGE, lose_changed_page, lose_page_within_tail, take_copy};
 use crate::history::History;
@@ -326,11 +326,7 @@ async fn largest_batch(stage: &Stage) {
 /// A transaction times out while its coordinator cannot write to its log.
 async fn transaction_left_alone(stage: &Stage) {
     stage.let_lead(1).await;
-    let deserter = Transactional {
-        name: "deserter".into(),
-        history: stage.history.clone(),
-    };
-    deserter.desert(Duration::from_secs(10)).await;
+    desert(stage, Duration::from_secs(10)).await;
     stage.cluster.kill(2).await;
     stage.cluster.kill(3).await;
     sleep(Duration::from_secs(15)).await;
@@ -344,10 +340,7 @@ async fn transaction_left_alone(stage: &Stage) {
 /// A transaction coordinator loses its last records in a power failure, and is back before the controller has noticed.
 /// A transaction has timed out meanwhile, but the broker must not abort it in its old leader epoch.
 async fn early_coordinator(stage: &Stage) {
-    let desert = async |name: String, timeout| {
-        let history = stage.history.clone();
-        Transactional { name, history }.desert(timeout).await;
-    };
+    let desert = |name, timeout| desert_as(stage, name, timeout);
     desert("first".into(), PATIENCE).await;
     stage.let_lead(1).await;
     desert("early".into(), Duration::from_secs(3)).await;
@@ -361,23 +354,28 @@ async fn early_coordinator(stage: &Stage) {
     disk::note_loss(1);
     stage.damage(Damage::OldPartitions, 1, "__transaction_state");
     sleep(Duration::from_secs(3)).await;
+    let ends = || [0, 1].map(|index| replicas::end_of(&stage.cluster, 1, &format!("__transaction_state-{index}")));
+    let before = ends();
     stage.cluster.start(CONTROLLER);
     stage.cluster.start(1);
-    sleep(Duration::from_secs(10)).await;
+    // The controller refuses the registration until the old session has ended, after three seconds.
+    sleep(Duration::from_secs(2)).await;
+    if ends() != before {
+        stage
+            .history
+            .wrong("a broker has written records before it was registered");
+    }
     stage.let_lead(1).await;
-    for node in brokers() {
-        stage.cluster.kill(*node).await;
-    }
-    for folder in ["__transaction_state-0", "__transaction_state-1"] {
-        replicas::compare(&stage.cluster, folder, true, &stage.history);
-    }
 }
 
 /// A follower has the record of an open transaction. It stays away until the leader has aborted the transaction and
 /// compacted its marker.
 async fn marker_compacted_away(stage: &Stage) {
     stage.let_lead(1).await;
-    desert(stage, Duration::from_secs(3)).await;
+    // Several, because a simulated producer sometimes gives up before it has sent its record.
+    for number in 0..3 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(3)).await;
+    }
     stage.cluster.stop(3).await;
     // Twice as long as `delete.retention.ms`. The new records make the logs roll.
     for _ in 0..20 {
@@ -412,12 +410,14 @@ async fn lost_transaction(stage: &Stage) {
     lose(stage, Damage::MissingPartitions, "__transaction_state").await;
 }
 
+/// Begins a transaction and abandons it.
 async fn desert(stage: &Stage, timeout: Duration) {
-    let deserter = Transactional {
-        name: "deserter".into(),
-        history: stage.history.clone(),
-    };
-    deserter.desert(timeout).await;
+    desert_as(stage, "deserter".into(), timeout).await;
+}
+
+async fn desert_as(stage: &Stage, name: String, timeout: Duration) {
+    let history = stage.history.clone();
+    Transactional { name, history }.desert(timeout).await;
 }
 
 /// A single node restarts without some of its records. Consumers with `read_committed` must get past the transaction that was open in the partition.
