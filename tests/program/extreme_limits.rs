@@ -91,7 +91,12 @@ fn use_every_part(limits: &[(&str, &str)]) {
     cluster.create_topic("t", &[1, 2]);
     let mut client = cluster.client(1);
     client.metadata_when(led_by(1)).unwrap();
-    let throttled = vec!["0:9"; LONGEST_CONFIG / 4].join(",");
+    // Each entry has seven characters and a comma.
+    let throttled: Vec<_> = (10_000..)
+        .take(LONGEST_CONFIG / 8)
+        .map(|index| format!("{index}:9"))
+        .collect();
+    let throttled = throttled.join(",");
     let configs = [
         ("leader.replication.throttled.replicas", throttled.as_str()),
         ("cleanup.policy", "compact"),
