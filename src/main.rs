@@ -1,4 +1,6 @@
 //! The program: reads the command line and runs what it asks for.
+//!
+//! Tools have already run when `cli::parse` returns. Only a broker or a local cluster is started here.
 #![cfg_attr(feature = "schedules", allow(unused_imports))]
 
 #[cfg(not(feature = "schedules"))]

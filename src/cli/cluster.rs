@@ -1,9 +1,12 @@
 //! Command line of `ottla cluster`, which starts several brokers on this machine.
+//!
+//! This file only reads the options. The cluster itself is run by `local_cluster`.
 
 use crate::local_cluster::{MOST_BROKERS, Wishes};
 use clap::{Arg, ArgMatches, Command};
 use std::path::PathBuf;
 
+/// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
 pub const NAME: &str = "cluster";
 
 const ABOUT: &str = "Starts several brokers on this machine, to try what happens when one of them fails";
@@ -14,6 +17,7 @@ with a broker's number, status, help, quit. Topics get three replicas, of which 
 
 With one of its commands, as in `ottla cluster cluster-id`, this is Kafka's kafka-cluster.";
 
+/// Declares the options of `ottla cluster`. The highest `--port` leaves room for the ports of all brokers.
 pub fn command() -> Command {
     let number =
         |name: &'static str, usual: &'static str| Arg::new(name).long(name).value_name("N").default_value(usual);
@@ -41,6 +45,7 @@ pub fn command() -> Command {
         .arg(super::start::overrides())
 }
 
+/// Collects the parsed options. Fails only if an `--override` has no `=`.
 pub fn wishes(matches: &ArgMatches) -> Result<Wishes, String> {
     let number = |name| matches.get_one(name).copied().unwrap_or_default();
     Ok(Wishes {

@@ -1,6 +1,11 @@
-//! The command line: `ottla [server.properties]` starts a broker, `ottla storage …` prepares its folders, `ottla cluster` starts
-//! several brokers, and `ottla topics …` runs Kafka's tool of that name. If the program is started under the name of such a tool,
-//! for example through a link called `kafka-topics.sh`, it behaves like that tool.
+//! The command line: `ottla [server.properties]` starts a broker, `ottla storage …` prepares its folders,
+//! `ottla cluster` starts several brokers, and `ottla topics …` runs Kafka's tool of that name. If the program is
+//! started under the name of such a tool, for example through a link called `kafka-topics.sh`, it behaves like that
+//! tool.
+//!
+//! Begin reading at `parse`. It first looks for the commands of container images (`image/`), then for Kafka's tools,
+//! and only then parses the program's own options (`start.rs`, `cluster.rs`). Tools run to their end inside `parse`; a
+//! broker or a cluster is returned to `main` as an `Action`.
 
 mod cluster;
 mod completions;
@@ -21,7 +26,9 @@ use std::process::ExitCode;
 
 /// Action that the command line asks for.
 pub enum Action {
+    /// Run a node with this configuration, which has been checked.
     Start(Box<StartOptions>),
+    /// Run several nodes as separate processes (`ottla cluster`).
     Cluster(Wishes),
     /// Nothing is left to do: the command has run, or the arguments were wrong. Contains the exit code.
     Done(ExitCode),
@@ -40,6 +47,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             None => storage::run(&rest),
         });
     }
+    // The tools are declared only so that the help lists them. Their command lines were handled above.
     let tools = TOOLS.iter().filter(|tool| tool.name != cluster::NAME);
     let tools = tools.map(|tool| Command::new(tool.name).about(tool.about));
     let matches = match start::command()

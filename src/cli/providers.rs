@@ -1,4 +1,7 @@
 //! Kafka's config providers: a configuration can take values from files and environment variables.
+//!
+//! A value like `${file:/etc/secrets.properties:password}` names a provider, a path and a key (KIP-421). `config`
+//! replaces such references, but does no I/O; the providers here read the values for it.
 
 use ottla_base::config::providers::{Kind, Provider};
 use ottla_base::config::{Properties, properties};
@@ -6,6 +9,7 @@ use ottla_base::system::complain;
 use regex::Regex;
 use std::path::{Component, Path, PathBuf};
 
+/// Creates a provider. `parameters` are its own settings, such as `allowed.paths`.
 pub fn open(kind: Kind, parameters: &Properties) -> Result<Box<dyn Provider>, String> {
     Ok(match kind {
         Kind::File => Box::new(Files(Allowed::by(parameters)?)),
@@ -18,6 +22,7 @@ pub fn open(kind: Kind, parameters: &Properties) -> Result<Box<dyn Provider>, St
 struct Allowed(Option<Vec<PathBuf>>);
 
 impl Allowed {
+    /// Reads `allowed.paths`. Each path must be absolute and must exist.
     fn by(parameters: &Properties) -> Result<Allowed, String> {
         let Some(paths) = parameters.get("allowed.paths").filter(|paths| !paths.is_empty()) else {
             return Ok(Allowed(None));
@@ -35,6 +40,8 @@ impl Allowed {
         Ok(Allowed(Some(allowed)))
     }
 
+    /// Returns the path to read, or `None` if it is empty or outside the allowed paths. `..` is resolved first, so that
+    /// it cannot lead out of them.
     fn path(&self, given: &str) -> Option<PathBuf> {
         let path = normal(Path::new(given));
         let within = |allowed: &Vec<PathBuf>| allowed.iter().any(|allowed| path.starts_with(allowed));
@@ -86,6 +93,7 @@ struct Directories(Allowed);
 
 impl Provider for Directories {
     fn value(&self, path: &str, key: &str) -> Result<Option<String>, String> {
+        // The key must be a plain file name. With `/` or `..` it could reach files outside the directory.
         let is_name = Path::new(key).file_name().is_some_and(|name| name == key);
         let file = self.0.path(path).map(|directory| directory.join(key));
         match file.filter(|file| is_name && file.is_file()) {
@@ -99,6 +107,7 @@ impl Provider for Directories {
 
 /// Kafka's `EnvVarConfigProvider`: reads environment variables.
 struct Environment {
+    /// The pattern in `allowlist.pattern`, which must match the whole name. `None` allows all variables.
     allowed: Option<Regex>,
 }
 

@@ -10,6 +10,7 @@ use ottla_base::system;
 use ottla_base::system::Scratch;
 use std::path::Path;
 
+/// The text at the top of `ottla --help`.
 const ABOUT: &str = "A broker that speaks Apache Kafka's protocol and keeps Apache Kafka's files.
 
 Without a configuration it is a single node: it listens on localhost:9092 and keeps its data in ./ottla-data.";
@@ -17,6 +18,7 @@ Without a configuration it is a single node: it listens on localhost:9092 and ke
 /// `--memory` warns if less space than this is free. Docker's default for files in memory is only 64 MiB.
 const LITTLE: u64 = 256 << 20;
 
+/// Declares the options for starting a broker. `kafka-server-start` accepts the same ones.
 pub fn command() -> Command {
     let path = clap::value_parser!(std::path::PathBuf);
     Command::new("ottla")
@@ -58,6 +60,7 @@ pub fn command() -> Command {
         )
 }
 
+/// Declares `--override`, which `ottla cluster` has, too.
 pub fn overrides() -> Arg {
     Arg::new("override")
         .long("override")
@@ -66,6 +69,7 @@ pub fn overrides() -> Arg {
         .help("A value that wins over all others; may be repeated")
 }
 
+/// Returns the keys and values of all `--override` options, in the order of the command line.
 pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, String> {
     let pairs = matches.get_many::<String>("override").into_iter().flatten();
     let split = |pair: &String| match pair.split_once('=') {
@@ -80,12 +84,13 @@ pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, String>
 /// Everything needed to start a broker.
 pub struct StartOptions {
     pub config: BrokerConfig,
-    /// The temporary folder that holds the data with `--memory`.
+    /// The temporary folder that holds the data with `--memory`. The caller must keep it until the broker has stopped.
     pub scratch: Option<Scratch>,
+    /// Start-up lines and log levels of the image that this program stands in for. Outside of images it is the default.
     pub image_logging: ImageLogging,
 }
 
-/// Options for a broker from the command line; the error is one line for the user.
+/// Returns the checked options for starting a broker. The error is one line for the user.
 pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
     let (mut given, scratch) = given(matches)?;
     jaas_file::add_to(&mut given)?;
@@ -96,7 +101,8 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
     })
 }
 
-/// Configuration from the file and the command line, and the temporary folder if the data is kept in memory.
+/// Returns the configuration from the file and the command line, not yet checked, and the temporary folder if the data
+/// is kept in memory. With `--until-input-ends`, this also begins to watch standard input.
 pub fn given(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), String> {
     let file = matches
         .get_one::<std::path::PathBuf>("config")
@@ -120,7 +126,8 @@ pub fn given(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), Stri
     Ok((given, scratch))
 }
 
-/// Puts the data into a temporary folder that is kept in memory.
+/// Puts the data into a temporary folder that is kept in memory. It replaces all log dirs of the configuration,
+/// including the one for the metadata log.
 fn in_memory(given: &mut Properties) -> Result<Scratch, String> {
     let scratch = Scratch::make().map_err(|error| format!("--memory: {error}"))?;
     if scratch.room() < LITTLE {
@@ -138,7 +145,7 @@ fn in_memory(given: &mut Properties) -> Result<Scratch, String> {
     Ok(scratch)
 }
 
-/// Checks a whole configuration and prints its warnings.
+/// Resolves the references to config providers, checks the whole configuration and prints its warnings.
 pub fn checked(given: &Properties) -> Result<BrokerConfig, String> {
     valid(given).map_err(|error| format!("invalid configuration: {error}"))
 }
@@ -161,6 +168,7 @@ pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
     Ok(config)
 }
 
+/// Reads a properties file. Invalid UTF-8 is replaced.
 pub fn read(file: &Path) -> Result<Properties, String> {
     let name = file.display();
     let bytes = std::fs::read(file).map_err(|error| format!("cannot read {name}: {error}"))?;

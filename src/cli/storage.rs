@@ -1,4 +1,7 @@
 //! `ottla storage …`: the options, texts and exit codes of Kafka's storage tool.
+//!
+//! The commands are `format`, `info`, `random-uuid`, `version-mapping` and `feature-dependencies`. This file checks the
+//! options and prints; the room `format` writes the files.
 
 use crate::cli::start;
 use crate::tools::commands::Arguments;
@@ -42,6 +45,7 @@ fn expanded(arguments: &[String]) -> Result<Vec<String>, Ended> {
     Ok(words)
 }
 
+/// Runs the parsed command. The last arm is `random-uuid`.
 fn execute(arguments: &Arguments, world: &mut World<'_>) -> Result<ExitCode, String> {
     match arguments.command {
         "info" => {
@@ -61,6 +65,8 @@ fn execute(arguments: &Arguments, world: &mut World<'_>) -> Result<ExitCode, Str
     Ok(ExitCode::SUCCESS)
 }
 
+/// Reads and checks the file in `--config`. If it is missing, the error is only its name, like the message of Java's
+/// `NoSuchFileException`.
 fn configuration(arguments: &Arguments) -> Result<BrokerConfig, String> {
     let file = arguments.text("--config").ok_or("--config is needed")?;
     if !Path::new(file).exists() {
@@ -69,6 +75,8 @@ fn configuration(arguments: &Arguments) -> Result<BrokerConfig, String> {
     start::valid(&start::read(Path::new(file))?).map_err(|error| error.to_string())
 }
 
+/// Formats the log dirs. The options about the first voters belong to a dynamic quorum (KIP-853): they are refused if
+/// `controller.quorum.voters` is set, and otherwise a controller needs one of them.
 fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -> Result<(), FormatError> {
     let wishes = wishes(arguments, config)?;
     let initial = arguments.text("--initial-controllers");
@@ -105,6 +113,7 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
     format::format_folders(&plan, world, &mut |line| say(line))
 }
 
+/// Reads the release and the feature levels with which a new cluster begins.
 fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, FormatError> {
     let unstable = config.unstable_feature_versions();
     let release = arguments.text("--release-version");
@@ -122,6 +131,7 @@ fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, Format
     })
 }
 
+/// Describes what a feature level like `group.version=1` depends on.
 fn dependencies(text: &str) -> Result<String, String> {
     let Some((name, level)) = text.split_once('=') else {
         let expected = "Expected format: 'feature=version' (e.g. 'group.version=1')";
@@ -135,6 +145,7 @@ fn dependencies(text: &str) -> Result<String, String> {
     feature_levels::dependencies(name, number, &unsupported)
 }
 
+/// Returns the lines of the command `info`, and its exit code, which is a failure if any log dir has a problem.
 fn info(config: &BrokerConfig) -> (Vec<String>, ExitCode) {
     let mut folders: BTreeSet<&str> = config.log_dirs().iter().map(String::as_str).collect();
     folders.insert(config.metadata_log_dir());
@@ -166,7 +177,8 @@ fn info(config: &BrokerConfig) -> (Vec<String>, ExitCode) {
     )
 }
 
-/// Describes the problem of a log dir, if it has one. Its cluster must be that of the first readable dir.
+/// Describes the problem of a log dir, if it has one. Its cluster id and node id must equal those in `first`, which the
+/// first readable dir sets.
 fn problem(folder: &Path, first: &mut Option<MetaProperties>) -> Option<String> {
     let found = match meta_properties::read(folder) {
         Err(error) => {
@@ -183,6 +195,8 @@ fn problem(folder: &Path, first: &mut Option<MetaProperties>) -> Option<String> 
     (first.node_id != found.node_id).then(|| "Mismatched node IDs between storage directories.".to_owned())
 }
 
+/// Returns the entries indented below a title in the singular or plural, followed by an empty line. Returns nothing if
+/// there are no entries.
 fn titled(entries: &[impl std::fmt::Display], one: &str, many: &str) -> Vec<String> {
     let title = match entries.len() {
         0 => return Vec::new(),
@@ -196,6 +210,7 @@ fn titled(entries: &[impl std::fmt::Display], one: &str, many: &str) -> Vec<Stri
         .collect()
 }
 
+/// Formats the content of `meta.properties` like a Java map.
 fn shown(properties: &MetaProperties) -> String {
     let directory = properties
         .directory_id

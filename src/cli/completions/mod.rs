@@ -1,4 +1,5 @@
-//! `ottla completions SHELL`: prints a script that completes tools and options. The script asks the tools for their options.
+//! `ottla completions SHELL`: prints a script that completes tools and options. The script asks the tools for their
+//! options.
 
 use crate::tools::TOOLS;
 use clap::{Arg, ArgMatches, Command};
@@ -15,6 +16,8 @@ pub fn command() -> Command {
         .arg(Arg::new("shell").required(true).value_parser(SHELLS))
 }
 
+/// Returns the script for the chosen shell, with the names of all commands and of Kafka's scripts filled in. zsh runs
+/// the script for bash through `bashcompinit`.
 pub fn script(matches: &ArgMatches) -> String {
     let script = match matches.get_one::<String>("shell").map(String::as_str) {
         Some("fish") => include_str!("fish"),

@@ -1,4 +1,8 @@
-//! Redpanda's admin API, as far as health checks and the management of users need it. All answers come from the brokers.
+//! Redpanda's admin API, as far as health checks and the management of users need it. All answers come from the
+//! brokers.
+//!
+//! The API runs in the helper process that `port.rs` starts, and keeps no state. For each HTTP request it connects to
+//! the brokers as an ordinary Kafka client.
 
 use crate::cli::image::http::Question;
 use crate::cli::image::users;
@@ -18,6 +22,7 @@ const LONG_PATIENCE_MS: &str = "5000";
 /// The brokers that the admin API manages.
 #[derive(Clone)]
 pub struct Cluster {
+    /// Bootstrap servers, as `HOST:PORT` separated by commas.
     pub servers: String,
     /// Value of `sasl.jaas.config` for PLAIN, if the brokers require a login.
     pub login: Option<String>,
@@ -31,11 +36,14 @@ pub struct Cluster {
 type Login = (&'static str, String);
 
 impl Cluster {
+    /// The login for requests that the admin API makes in its own name. `None` if the brokers require no login.
     fn own_login(&self) -> Option<Login> {
         self.login.clone().map(|login| ("PLAIN", login))
     }
 
-    /// Returns the logins to try, one after the other. The SCRAM mechanism of a caller is unknown, so both are tried.
+    /// Returns the logins to try, one after the other. A caller's SCRAM mechanism is unknown, so both are tried. An
+    /// entry `None` means to connect without a login. The list is empty if the caller must log in but has sent no name
+    /// and password.
     fn logins(&self, question: &Question<'_>) -> Vec<Option<Login>> {
         if !self.is_guarded {
             return vec![self.own_login()];
@@ -47,6 +55,7 @@ impl Cluster {
         login.collect()
     }
 
+    /// Creates a client for the brokers. `patience` is its time limit in milliseconds.
     fn client(&self, login: Option<Login>, patience: &str) -> Result<Client, String> {
         let mut given = Properties::from([("default.api.timeout.ms".to_owned(), patience.to_owned())]);
         if let Some((mechanism, login)) = &login {
@@ -73,7 +82,7 @@ impl Cluster {
     }
 }
 
-/// Answers an HTTP request. Returns `None` if this API does not know the method or path.
+/// Returns the whole HTTP response to a request, or `None` if this API does not know the method or path.
 pub async fn answer(question: &Question<'_>, cluster: &Cluster) -> Option<String> {
     let (status, told) = match (users::read(question), question.path) {
         (Some(wish), _) => change(question, wish, cluster).await,
@@ -91,6 +100,8 @@ pub async fn answer(question: &Question<'_>, cluster: &Cluster) -> Option<String
     ))
 }
 
+/// Carries out a request about users, and returns the HTTP status and the body. If the brokers refuse every login of
+/// the caller, the status is 401.
 async fn change(question: &Question<'_>, wish: Result<users::Wish, String>, cluster: &Cluster) -> (&'static str, Json) {
     let refused = |status, reason: String| (status, Json::of([("message", Json::text(reason))]));
     let wish = match wish {
@@ -104,6 +115,7 @@ async fn change(question: &Question<'_>, wish: Result<users::Wish, String>, clus
         };
         match users::fulfil(&wish, &mut client).await {
             Ok(told) => return ("200 OK", told),
+            // The password may belong to the other SCRAM mechanism: try the next login.
             Err(failure) if cluster.is_guarded && failure.code == ErrorCode::SaslAuthenticationFailed => {}
             Err(failure) => return refused(users::status(&failure), failure.to_string()),
         }
@@ -114,11 +126,14 @@ async fn change(question: &Question<'_>, wish: Result<users::Wish, String>, clus
     )
 }
 
+/// Returns the HTTP status and the body of a health check. The cluster counts as ready and healthy as soon as one
+/// broker is alive, and brokers that are down are not reported.
 fn page(path: &str, brokers: &[NodeId]) -> (&'static str, Json) {
     let is_ready = !brokers.is_empty();
     let ids = || Json::List(brokers.iter().map(Json::number).collect());
     match path {
         "/v1/status/ready" if is_ready => ("200 OK", Json::of([("status", Json::text("ready"))])),
+        // Without a broker the status is 503, so that a health check which only looks at the status keeps waiting.
         "/v1/status/ready" => ("503 Service Unavailable", Json::of([("status", Json::text("booting"))])),
         "/v1/brokers" => {
             let broker = |id| {

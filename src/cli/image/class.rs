@@ -1,4 +1,5 @@
-//! `kafka-run-class`: runs a tool by the name of its Java class. Scripts do that if they are older than the tool's own script.
+//! `kafka-run-class`: runs a tool by the name of its Java class, as scripts do that were written before the tool had a
+//! script of its own.
 
 use crate::cli::image::server;
 use crate::cli::{Action, storage};
@@ -33,10 +34,13 @@ const CLASSES: [(&str, &str); 25] = [
     ("VerifiableProducer", "verifiable-producer"),
 ];
 
+/// Runs the tool or the broker that the class stands for. The package is ignored, because Kafka has moved classes
+/// between packages over the years.
 pub fn run(words: &[String]) -> Result<Action, String> {
     let mut rest = words.iter();
     let class = loop {
         match rest.next().map(String::as_str) {
+            // The script's own options come before the class. `-name` has a value.
             Some("-name") => drop(rest.next()),
             Some("-daemon" | "-loggc") => {}
             Some(class) => break class,
@@ -51,6 +55,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
     let end = class.rsplit('.').next().unwrap_or_default();
     let tool = CLASSES.iter().find(|(known, _)| *known == end).map(|(_, tool)| *tool);
     match (end, tool.and_then(Tool::find)) {
+        // The broker and the storage tool are not among `TOOLS`.
         ("Kafka", _) => server::start(&rest),
         ("StorageTool", _) => Ok(Action::Done(storage::run(&rest))),
         (_, Some(tool)) => Ok(Action::Done(tool.run(rest))),

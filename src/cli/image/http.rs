@@ -1,4 +1,6 @@
 //! Parses HTTP requests for the admin API.
+//!
+//! The body is found by `Content-Length` alone. Chunked bodies are not supported.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -10,6 +12,7 @@ const MOST_HEADERS: usize = 64;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Question<'a> {
     pub method: &'a str,
+    /// The path without its query string and without slashes at the end.
     pub path: &'a str,
     /// Name and password from the `Authorization` header.
     pub login: Option<(String, String)>,
@@ -25,6 +28,7 @@ pub enum Read<'a> {
     Nonsense,
 }
 
+/// Parses a request from its first byte. After `Read::Part`, call this again with all bytes that have arrived so far.
 pub fn read(bytes: &[u8]) -> Read<'_> {
     let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
     let mut head = httparse::Request::new(&mut headers);

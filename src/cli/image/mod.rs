@@ -1,6 +1,7 @@
 //! Runs the commands that Kafka's container images contain: this program is called under their names.
 //!
-//! The rules for the configuration are in `containers`. This module passes variables and files to them, and prints their messages.
+//! The rules for the configuration are in `containers`. This module passes variables and files to them, and prints
+//! their messages. Begin reading at `answer`, which maps each command name to the file that implements it.
 
 mod administration;
 mod class;
@@ -23,7 +24,8 @@ use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Runs the command whose name this program was started under, if it is one of an image's commands.
+/// Runs the image's command whose name this program was started under, or `ottla image …`. Returns `None` for any other
+/// command line.
 pub fn answer(arguments: &[OsString]) -> Option<Action> {
     let words: Vec<String> = arguments
         .iter()
@@ -39,6 +41,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
         "kafka-storage" => return Some(Action::Done(storage::run(rest))),
         "kafka-run-class" => class::run(rest),
         "zookeeper-server-start" => zookeeper::start(rest),
+        // Only a command line with `--zookeeper` is handled here. With `None`, the ordinary tool runs.
         "kafka-configs" => return zookeeper::configs(rest),
         "cub" | "dub" | "ub" => utility::run(rest),
         "rpk" => rpk::run(rest),
@@ -58,6 +61,9 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
 }
 
 /// `ottla image …`: tasks that the scripts of the image leave to this program.
+/// - `confluent FILE` and `bitnami FILE` write the broker's configuration from the variables of that image.
+/// - `bitnami-users` prints the SCRAM users with which the script formats the log dir.
+/// - `ports …` is the helper process that `port::open_beside` starts.
 fn assist(words: &[String]) -> Result<Action, String> {
     match words {
         [family, file] if family == "confluent" => {
@@ -66,6 +72,7 @@ fn assist(words: &[String]) -> Result<Action, String> {
             configure(file, &configured.properties)
         }
         [family, file] if family == "bitnami" => {
+            // Besides the broker's file, this image has files with the login for the tools in the container.
             let environment = environment();
             let client = containers::lines(&bitnami::client(&environment, &secret)?);
             for name in ["producer.properties", "consumer.properties"] {
@@ -83,12 +90,14 @@ fn assist(words: &[String]) -> Result<Action, String> {
     }
 }
 
+/// Writes the broker's configuration file.
 fn configure(file: &str, properties: &Properties) -> Result<Action, String> {
     write(Path::new(file), &containers::lines(properties))?;
     Ok(Action::Done(ExitCode::SUCCESS))
 }
 
-/// Returns the environment variables. Those that are not valid UTF-8 are left out, because they cannot be Kafka's settings.
+/// Returns the environment variables. Those that are not valid UTF-8 are left out, because they cannot be Kafka's
+/// settings.
 fn environment() -> Environment {
     let pairs = std::env::vars_os();
     pairs
@@ -96,6 +105,8 @@ fn environment() -> Environment {
         .collect()
 }
 
+/// Reads a file for the rules in `containers`, which do no I/O themselves. A file that cannot be read counts as
+/// missing.
 fn secret(path: &str) -> Option<Vec<u8>> {
     fs::read(path).ok()
 }

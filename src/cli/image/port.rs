@@ -1,5 +1,8 @@
-//! Opens the ports of services that other images have and this one does not. Scripts wait until such a port is open, or ask there
-//! for the status.
+//! Opens the ports of services that other images have and this one lacks, such as JMX or a schema registry. Scripts
+//! wait until such a port is open, or send a health check to it.
+//!
+//! A helper process (`ottla image ports`) holds the ports while the broker runs. Each connection gets at most one
+//! response and is then closed.
 
 use crate::cli::Action;
 use crate::cli::image::administration::Cluster;
@@ -35,20 +38,23 @@ const PIECE: usize = 1024;
 /// Port of Redpanda's admin API.
 const ADMINISTRATION: u16 = 9644;
 
-/// Makes the answer for services without an admin API.
+/// Turns the bytes of a request into the response. It is used for every request that the admin API does not answer.
 type Responder = fn(&[u8]) -> String;
 
 /// Start of the argument that names the brokers of the admin API.
 const SERVERS: &str = "servers=";
 /// Argument that makes the admin API require a login.
 const GUARDED: &str = "guarded";
-/// Login for the brokers. It is an environment variable, because all users of the machine can see the arguments of a command.
+/// Login for the brokers. It is an environment variable, because all users of the machine can see the arguments of a
+/// command.
 const LOGIN: &str = "OTTLA_ADMINISTRATION_LOGIN";
 
-/// Opens the ports in a separate process, which ends with this one. With a cluster, that process also runs the admin API.
+/// Opens the ports in a separate process, which ends with this one. With a cluster, that process also runs the admin
+/// API.
 pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), String> {
     let failed = |error: io::Error| format!("the ports {} are not open: {error}", ports.join(", "));
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+    // The name of the program decides what it does, so the child must not keep a name like `rpk`.
     command.arg0("ottla").args(["image", "ports"]).args(ports);
     if let Some(cluster) = cluster {
         command.arg(format!("{SERVERS}{}", cluster.servers));
@@ -59,10 +65,13 @@ pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), St
     }
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = child.map_err(failed)?;
+    // The child prints a line once it has opened the ports. Wait for that, so that they are open before the broker
+    // starts.
     if let Some(told) = child.stdout.take() {
         BufReader::new(told).read_line(&mut String::new()).map_err(failed)?;
     }
-    // The child process ends when its input is closed. Never drop the handle, so that this happens only when this process ends.
+    // The child process ends when its input is closed. Never drop the handle, so that this happens only when this
+    // process ends.
     std::mem::forget(child);
     Ok(())
 }
@@ -74,6 +83,7 @@ pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, String> {
         let ports = ports.iter().filter_map(|port| port.trim().parse().ok());
         // A port that is already in use belongs to the real service.
         let open = ports.filter_map(|port| open(port).ok()).collect();
+        // The parent process waits for this line.
         println!("open");
         Ok(open)
     };
@@ -95,11 +105,12 @@ fn certificates(words: &[String]) -> Option<Properties> {
     (!keys.is_empty()).then_some(keys)
 }
 
+/// Reads a text file. The error is a line for the user.
 pub fn read(path: &str) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))
 }
 
-/// Returns whether the admin API uses TLS, with its certificates.
+/// Returns the TLS settings of the admin API, with the certificates loaded, or `Security::None` for plain text.
 fn security(cluster: Option<&Cluster>) -> Result<Security, String> {
     let Some(certificates) = cluster.and_then(|cluster| cluster.certificates.as_ref()) else {
         return Ok(Security::None);
@@ -110,7 +121,8 @@ fn security(cluster: Option<&Cluster>) -> Result<Security, String> {
     client_security(&keys)
 }
 
-/// Runs until it receives a signal to stop.
+/// Answers connections until the process gets a signal to stop. `sockets` opens the ports; it is called inside the
+/// runtime, after the signal handlers are installed. Only the port of the admin API can use TLS.
 pub fn serve(
     sockets: impl FnOnce() -> Result<Vec<TcpListener>, String>,
     answer: Responder,
@@ -135,6 +147,7 @@ pub fn serve(
     })?
 }
 
+/// Listens on all IPv4 addresses of this machine.
 pub fn open(port: u16) -> io::Result<TcpListener> {
     let options = SocketOptions {
         backlog: 16,
@@ -143,11 +156,13 @@ pub fn open(port: u16) -> io::Result<TcpListener> {
     system::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), options)
 }
 
-/// Accepts connections. Each has its own task, so that a silent client does not block others. If there are too many, the oldest is closed.
+/// Accepts connections. Each has its own task, so that a silent client does not block others. If there are too many,
+/// the oldest is closed.
 async fn accept(socket: TcpListener, answer: Responder, cluster: Option<Cluster>, security: Security) {
     let mut callers = VecDeque::<JoinHandle<()>>::new();
     loop {
         let Ok((stream, _)) = socket.accept().await else {
+            // Pause, so that a lasting error, such as a lack of file descriptors, does not become a busy loop.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
@@ -163,6 +178,8 @@ async fn accept(socket: TcpListener, answer: Responder, cluster: Option<Cluster>
     }
 }
 
+/// Reads one request and sends its response. Without a cluster, the first bytes that arrive count as the whole request,
+/// because they need not be HTTP.
 async fn converse(
     socket: TcpStream,
     answer: Responder,
@@ -174,6 +191,7 @@ async fn converse(
         _ => Stream::Plain(socket),
     };
     let mut asked = BytesMut::new();
+    // The response of the admin API, or `None` if the request is not for it.
     let known = loop {
         asked.reserve(PIECE);
         let length = stream.receive(&mut asked, PIECE).await?;

@@ -17,6 +17,8 @@ use std::process::{Command, ExitCode, Stdio};
 /// Option that starts the broker in the background.
 const IN_BACKGROUND: &str = "-daemon";
 
+/// `kafka-server-start`: returns the broker to start in this process. With `-daemon`, starts it in another process and
+/// returns at once.
 pub fn start(words: &[String]) -> Result<Action, String> {
     let is_option = |word: &&String| !["-loggc", IN_BACKGROUND].contains(&word.as_str());
     let rest: Vec<&String> = words.iter().filter(is_option).collect();
@@ -30,6 +32,7 @@ pub fn start(words: &[String]) -> Result<Action, String> {
     if words.iter().any(|word| word == IN_BACKGROUND) {
         return in_background(&rest);
     }
+    // The parser expects the name of the program as the first word.
     let program = String::new();
     let matches = match start::command().try_get_matches_from(std::iter::once(&program).chain(rest)) {
         Ok(matches) => matches,
@@ -39,7 +42,8 @@ pub fn start(words: &[String]) -> Result<Action, String> {
     as_kafka(given, scratch, StartupLines::Kafka)
 }
 
-/// Starts a broker by `/work/kafka -Dkafka.num.partitions=3`. Each JVM property that starts with `kafka.` is a broker config.
+/// Returns the broker for a command like `/work/kafka -Dkafka.num.partitions=3`. Each JVM property that starts with
+/// `kafka.` is a broker config.
 pub fn start_native(words: &[String]) -> Result<Action, String> {
     let properties = words
         .iter()
@@ -48,7 +52,9 @@ pub fn start_native(words: &[String]) -> Result<Action, String> {
     as_kafka(given.collect(), None, StartupLines::KafkaNative)
 }
 
-/// Starts a node that prints the log lines of the original image, because scripts wait for them.
+/// Prepares the start of a node that stands in for another image; all ways to start a broker in an image end here.
+/// Opens the JMX port, converts a configuration for ZooKeeper to KRaft, adds the JAAS file and checks the result.
+/// `startup_lines` selects the log lines of the original image, which scripts wait for.
 pub fn as_kafka(
     mut given: Properties,
     scratch: Option<Scratch>,
@@ -70,6 +76,7 @@ pub fn as_kafka(
     }
     jaas_file::add_to(&mut given)?;
     let mut config = start::checked(&given)?;
+    // With ZooKeeper, the advertised listeners could be changed at run time. Old test modules rely on that.
     config.tells_anew = config.implicit && startup_lines == StartupLines::KafkaWithZookeeper;
     let wanted = StartOptions {
         config,
@@ -79,6 +86,8 @@ pub fn as_kafka(
     Ok(Action::Start(Box::new(wanted)))
 }
 
+/// Starts this program again as `kafka-server-start`. The new process has its own process group, so that Ctrl-C in the
+/// caller's terminal does not reach it. Its output is discarded.
 fn in_background(words: &[&String]) -> Result<Action, String> {
     let program = std::env::current_exe().map_err(|error| format!("this program is gone: {error}"))?;
     let mut command = Command::new(program);
@@ -116,6 +125,8 @@ pub fn stop() -> Result<Action, String> {
     }
 }
 
+/// Whether a process, given by its folder in `/proc`, was started under the name of one of Kafka's start commands. A
+/// broker started as `ottla` does not count.
 fn is_broker(process: &Path) -> bool {
     let command = fs::read(process.join("cmdline")).unwrap_or_default();
     let mut words = command.split(|byte| *byte == 0).map(String::from_utf8_lossy);

@@ -10,21 +10,25 @@ use ottla_remote::client::failure::Failure;
 
 const PATH: &str = "/v1/security/users";
 
-/// What a request asks for.
+/// A request to the admin API about users.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Wish {
     List,
+    /// Creates a user or replaces its password. POST and PUT do the same.
     Set {
         name: String,
         password: String,
+        /// The SCRAM mechanism, such as `SCRAM-SHA-256`.
         algorithm: String,
     },
     Remove(String),
 }
 
-/// Parses a request. Returns `None` if it is not about users. An error is a mistake of the caller.
+/// Parses a request to `/v1/security/users` or `/v1/security/users/NAME`. Returns `None` for any other path, and for a
+/// method that the path does not have. An error is a mistake of the caller.
 pub fn read(question: &Question<'_>) -> Option<Result<Wish, String>> {
     let name = question.path.strip_prefix(PATH)?;
+    // `None` if the path names no user, `Some(None)` if the name cannot be decoded.
     let name = match name.strip_prefix('/') {
         Some(name) => Some(percent::decode_strictly(name)),
         None if name.is_empty() => None,
@@ -40,6 +44,7 @@ pub fn read(question: &Question<'_>) -> Option<Result<Wish, String>> {
     })
 }
 
+/// Reads the JSON body of POST or PUT. `name` comes from the path; without it, the body must name the user.
 fn set(body: &[u8], name: Option<String>) -> Result<Wish, String> {
     let body = std::str::from_utf8(body).ok().and_then(Json::parse);
     let body = body.ok_or("the body is no JSON")?;
@@ -55,6 +60,7 @@ fn set(body: &[u8], name: Option<String>) -> Result<Wish, String> {
     })
 }
 
+/// Carries out a request on the brokers, and returns the body of the response.
 pub async fn fulfil(wish: &Wish, client: &mut Client) -> Result<Json, Failure> {
     match wish {
         Wish::List => {
@@ -73,6 +79,7 @@ pub async fn fulfil(wish: &Wish, client: &mut Client) -> Result<Json, Failure> {
     Ok(Json::of([]))
 }
 
+/// Returns the HTTP status for an error of the brokers.
 pub fn status(failure: &Failure) -> &'static str {
     match failure.code {
         ErrorCode::ClusterAuthorizationFailed => "403 Forbidden",

@@ -1,4 +1,9 @@
 //! `cub`, `dub` and `ub`: checks that scripts around Confluent's images run before they start something.
+//!
+//! - `kafka-ready` waits for a number of brokers, `wait` for an open port, and `zk-ready` succeeds at once.
+//! - `ensure` checks that a variable is set, and `path` that a file can be used.
+//! - `listeners` prints the listeners that belong to advertised ones.
+//! - `template` and `render-template` produce the broker's configuration.
 
 use crate::cli::Action;
 use crate::cli::image::{environment, secret};
@@ -19,6 +24,7 @@ use std::time::Duration;
 /// Pause between attempts to reach a port or to find enough brokers.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Runs the check that the first word names. The three programs are treated as one, so each accepts the checks of all.
 pub fn run(words: &[String]) -> Result<Action, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
@@ -46,6 +52,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
     Ok(Action::Done(ExitCode::SUCCESS))
 }
 
+/// Checks that this process may read, write or execute a path. For any other `wanted`, the path only has to exist.
 fn check(path: &str, wanted: &str) -> Result<(), String> {
     let access = match wanted {
         "writable" => rustix::fs::Access::WRITE_OK,
@@ -56,7 +63,8 @@ fn check(path: &str, wanted: &str) -> Result<(), String> {
     rustix::fs::access(Path::new(path), access).map_err(|error| format!("{path} is not {wanted}: {error}"))
 }
 
-/// Renders one of the image's own templates. Templates for loggers result in an empty text.
+/// Renders one of the image's own templates. Templates for loggers result in an empty text. The result is computed from
+/// the environment, and no template is read. So a template file that really exists belongs to the user, and is refused.
 fn rendered(template: &str) -> Result<String, String> {
     let name = Path::new(template).file_name().unwrap_or_default().to_string_lossy();
     if Path::new(template).exists() {
@@ -87,6 +95,7 @@ fn wait_for(host: &str, port: &str, seconds: &str) -> Result<(), String> {
     found.map_err(|_| format!("{host}:{port} is not reachable after {} seconds", seconds.as_secs()))
 }
 
+/// Runs a future to its end, in a new runtime on the current thread.
 pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
@@ -96,7 +105,9 @@ pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, String> {
     Ok(done)
 }
 
-/// `kafka-ready -b HOST:PORT BROKERS SECONDS`, with the arguments in any order. `-c FILE` names a file with client properties.
+/// `kafka-ready -b HOST:PORT BROKERS SECONDS`, with the arguments in any order. `-c FILE` names a file with client
+/// properties. Waits until the cluster has at least that many brokers, and fails after that many seconds. Of the two
+/// numbers, the brokers always come first.
 pub fn ready(words: &[&str]) -> Result<(), String> {
     let usage = "usage: kafka-ready -b HOST:PORT BROKERS SECONDS";
     let (mut servers, mut numbers, mut given) = (None, Vec::new(), Properties::new());

@@ -1,4 +1,7 @@
-//! `kafka.Kafka`, the program in `apache/kafka-native`: its commands `setup` and `start`, and `check`, which the original does not have.
+//! `kafka.Kafka`, the program in `apache/kafka-native`: its commands `setup` and `start`, and `check`, which the
+//! original does not have.
+//!
+//! The scripts in `image/tree/etc/kafka/docker/` call them in this order: `check`, `setup`, `start`.
 
 use crate::cli::image::{environment, secret, server, write};
 use crate::cli::{Action, start, storage};
@@ -11,6 +14,8 @@ use std::process::ExitCode;
 
 const FILE: &str = "server.properties";
 
+/// Runs the command in the first word. `check` only validates the environment variables and prints the image's messages
+/// about them.
 pub fn run(words: &[String]) -> Result<Action, String> {
     // JVM properties like `-Dkey=value` may stand anywhere and are ignored. `-D FOLDER` is an option.
     let words: Vec<&str> = words
@@ -42,7 +47,8 @@ pub fn run(words: &[String]) -> Result<Action, String> {
     }
 }
 
-/// Writes the node's configuration and formats its log dirs.
+/// Writes the node's configuration and formats its log dirs. `usual`, `mounted` and `out` are the folders with the
+/// image's own file, with the user's file, and for the result.
 fn setup(usual: &Path, mounted: &Path, out: &Path) -> Result<Action, String> {
     let mut environment = environment();
     apache::complete(&mut environment, &secret)?;

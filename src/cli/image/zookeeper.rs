@@ -1,5 +1,5 @@
-//! `zookeeper-server-start`: answers the health checks that scripts send to ZooKeeper. It stores nothing, so `kafka-configs --zookeeper`
-//! changes the broker instead.
+//! `zookeeper-server-start`: answers the health checks that scripts send to ZooKeeper. It stores nothing, so
+//! `kafka-configs --zookeeper` changes the broker instead.
 
 use crate::cli::image::port;
 use crate::cli::{Action, start};
@@ -15,6 +15,7 @@ const OPTION: &str = "--zookeeper";
 /// Configuration files of the broker in this container.
 const CONFIGURED: [&str; 2] = ["/etc/kafka/kafka.properties", "/opt/kafka/config/server.properties"];
 
+/// Opens ZooKeeper's client port and answers there until the process is stopped.
 pub fn start(words: &[String]) -> Result<Action, String> {
     let file = words.iter().find(|word| !word.starts_with('-'));
     let file = file.ok_or("USAGE: zookeeper-server-start [-daemon] zookeeper.properties")?;
@@ -30,7 +31,9 @@ pub fn start(words: &[String]) -> Result<Action, String> {
     port::serve(|| Ok(vec![socket()?]), answer, None)
 }
 
-/// Runs `kafka-configs --zookeeper` against the broker in this container, if the broker's configuration was written for ZooKeeper.
+/// Runs `kafka-configs --zookeeper` against the broker in this container, if the broker's configuration was written for
+/// ZooKeeper. The option is replaced by `--bootstrap-server` with the broker's first listener without security. Returns
+/// `None` if any of this is missing; the ordinary tool then handles the command line.
 pub fn configs(words: &[String]) -> Option<Action> {
     let at = words.iter().position(|word| word == OPTION)?;
     let mut files = CONFIGURED.iter().filter_map(|file| start::read(Path::new(file)).ok());
@@ -40,6 +43,7 @@ pub fn configs(words: &[String]) -> Option<Action> {
     let mut listeners = config.broker_listeners();
     let open = listeners.find(|listener| listener.protocol == SecurityProtocol::Plaintext)?;
     let mut open = open.clone();
+    // A listener on all addresses has no host that a client could connect to.
     if open.is_everywhere() {
         open.host = Some("localhost".to_owned());
     }

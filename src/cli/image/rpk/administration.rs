@@ -1,4 +1,6 @@
 //! A client for Redpanda's admin API.
+//!
+//! It speaks as much HTTP/1.1 as `rpk` needs: one request per connection, and JSON in both directions.
 
 use crate::cli::image::rpk::ready;
 use crate::containers::redpanda;
@@ -25,6 +27,7 @@ const LONGEST_ANSWER: usize = 1 << 20;
 
 /// The admin API of a cluster, and how to reach it.
 pub struct Administration {
+    /// Addresses as `HOST:PORT` separated by commas, each with or without a scheme.
     hosts: String,
     security: Security,
     /// The `Authorization` header; empty without a login.
@@ -32,7 +35,8 @@ pub struct Administration {
 }
 
 impl Administration {
-    /// `file` is the text of this node's configuration file.
+    /// Takes addresses, TLS settings and login from the keys of `rpk`. `file` is the text of this node's configuration
+    /// file, which has the certificate of the admin API on this machine.
     pub fn new(keys: &Keys, file: &str) -> Result<Administration, Ended> {
         let way = ready(redpanda::to_administration(keys, file))?;
         let login = keys.get("user").filter(|user| !user.is_empty()).map(|user| {
@@ -47,7 +51,8 @@ impl Administration {
         })
     }
 
-    /// Sends a request to one host after the other, until one answers.
+    /// Sends a request to one host after the other, until one responds, and returns the body. A response with an error
+    /// status is final: the next host is not tried.
     pub async fn ask(&self, method: &str, path: &str, body: &str) -> Result<Json, String> {
         let mut last = "no address is known".to_owned();
         for host in self.hosts.split(',').map(str::trim) {
@@ -60,6 +65,8 @@ impl Administration {
         Err(last)
     }
 
+    /// Sends the request to one host on a new connection. An address with `https://` does not turn TLS on by itself; it
+    /// is refused unless the keys do.
     async fn ask_one(&self, host: &str, method: &str, path: &str, body: &str) -> io::Result<HttpResponse> {
         let (scheme, host) = host.split_once("://").unwrap_or(("", host));
         let wrong = |_| io::Error::other("this is no host:port");
@@ -90,6 +97,7 @@ impl Administration {
     }
 }
 
+/// The parts of an HTTP response that `rpk` looks at.
 #[derive(Debug, PartialEq, Eq)]
 struct HttpResponse {
     status: u16,
@@ -97,7 +105,8 @@ struct HttpResponse {
 }
 
 impl HttpResponse {
-    /// Parses a response. Returns `None` if it is not complete yet.
+    /// Parses a response. Returns `None` if it is not complete yet. `is_all` means that the server has closed the
+    /// connection, which ends a body without `Content-Length`.
     fn read(answer: &[u8], is_all: bool) -> io::Result<Option<HttpResponse>> {
         let mut headers = [httparse::EMPTY_HEADER; 64];
         let mut head = httparse::Response::new(&mut headers);
@@ -120,6 +129,7 @@ impl HttpResponse {
         }))
     }
 
+    /// Returns the body if the status is 200. Otherwise returns an error with the `message` in the body.
     fn told(&self) -> Result<Json, String> {
         let told = Json::parse(&self.body);
         if self.status == 200 {

@@ -12,7 +12,9 @@ use std::fs;
 use std::time::Duration;
 use tokio::time::sleep;
 
+/// Flags of `rpk cluster health`, in the notation of `flags.rs`.
 pub const HEALTH: &[&str] = &["w:watch", "e:exit-when-healthy"];
+/// Flags of `rpk cluster info`. Without the first three, all sections are printed.
 pub const INFO: &[&str] = &[
     "b:print-brokers",
     "c:print-cluster",
@@ -24,6 +26,8 @@ const PATH: &str = "/v1/cluster/health_overview";
 /// Pause between two health checks.
 const PAUSE: Duration = Duration::from_secs(2);
 
+/// Checks the health once and exits with 1 if the cluster is unhealthy. `--watch` repeats the check forever,
+/// `--exit-when-healthy` until it succeeds.
 pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let file = fs::read_to_string(FILE).unwrap_or_default();
     let administration = Administration::new(keys, &file)?;
@@ -54,6 +58,7 @@ pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     }
 }
 
+/// Asks the admin API once. Returns the text to print, and whether the cluster is healthy.
 async fn look(administration: &Administration) -> Result<(String, bool), String> {
     let told = administration.ask("GET", PATH, "").await;
     let told = told.map_err(|reason| format!("unable to request cluster health: {reason}"))?;
@@ -80,6 +85,7 @@ fn overview(is_healthy: bool, nodes: &[String], down: &[String]) -> String {
     format!("CLUSTER HEALTH OVERVIEW\n=======================\n{}", rows.join("\n"))
 }
 
+/// Like `look`, but with a Metadata request. The cluster counts as healthy if it lists any broker.
 async fn health_of_brokers(keys: &Keys) -> Result<(String, bool), String> {
     let mut client = client(keys).map_err(Ended::into_text)?;
     let brokers = client.brokers("metadata").await;
@@ -88,6 +94,8 @@ async fn health_of_brokers(keys: &Keys) -> Result<(String, bool), String> {
     Ok((overview(!nodes.is_empty(), &nodes, &[]), !nodes.is_empty()))
 }
 
+/// Prints the cluster id, the brokers and the topics. A `*` marks the broker that the Metadata response names as the
+/// controller.
 pub async fn info(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let known = client(keys)?.topics("metadata", None).await;
     let known = known.map_err(cannot("request metadata"))?;

@@ -1,4 +1,8 @@
 //! `rpk topic consume`: prints records, by default as JSON.
+//!
+//! With `--group`, the consumer subscribes and the group assigns the partitions. `--offset` then only chooses between
+//! `earliest` and `latest` for partitions without a committed offset. Without a group, the command assigns the
+//! partitions itself and reads exactly the range in `--offset` (`places.rs`).
 
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::layout::{Piece, Shown};
@@ -21,6 +25,7 @@ use std::io;
 use std::io::Write;
 use std::time::Duration;
 
+/// Flags of `rpk topic consume`, in the notation of `flags.rs`.
 pub const FLAGS: &[&str] = &[
     "n:num=",
     "o:offset=",
@@ -38,11 +43,14 @@ pub const FLAGS: &[&str] = &[
     "fetch-max-wait=",
 ];
 
-/// How often to check whether the end is reached, because the last records may never be delivered.
+/// How often to check whether the ends are reached. Waiting for a record is not enough, because the last offsets may
+/// hold transaction markers.
 const LOOK: Duration = Duration::from_millis(100);
-/// Used if there is no timeout: 100 years.
+/// Time limit of a poll if the range has no end: 100 years.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+/// Prints records until `--num` or the end of the range is reached, or until a signal arrives. In each case the
+/// consumer is closed properly, so that it leaves its group.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let form = Form::new(flags).map_err(Ended::failed)?;
     let most: u64 = flags.number("num", 0).map_err(Ended::failed)?;
@@ -75,6 +83,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     ended.map_err(cannot("consume"))
 }
 
+/// Translates the flags into properties of Kafka's consumer. Reading never creates a topic.
 fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<Settings, Ended> {
     let mut way = to_brokers(keys)?;
     let from = if span.from == OffsetBound::End {
@@ -103,6 +112,7 @@ fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<Settings, Ended> {
     Settings::new(&way.servers, &way.properties).map_err(Ended::failed)
 }
 
+/// Subscribes to the topics in the arguments. With `--regex`, each of them must match a whole topic name.
 fn join(consumer: &mut Consumer, flags: &Flags) -> Result<(), Failure> {
     let topics: Vec<&str> = flags.arguments.iter().map(String::as_str).collect();
     match Regex::new(&format!("^(?:{})$", topics.join("|"))) {
@@ -128,6 +138,7 @@ async fn assign(consumer: &mut Consumer, mut client: Client, flags: &Flags, span
     let failed = cannot("list offsets");
     let starts = ask(EARLIEST).await.map_err(&failed)?;
     let ends = ask(LATEST).await.map_err(&failed)?;
+    // The offsets of bounds that are times: first for the start of the range, then for its end.
     let mut of_places = Vec::new();
     for place in [Some(span.from), span.until] {
         of_places.push(match place {
@@ -147,6 +158,7 @@ async fn assign(consumer: &mut Consumer, mut client: Client, flags: &Flags, span
     for partition in &partitions {
         let from = find(span.from, 0, partition);
         let until = span.until.map(|until| find(until, 1, partition));
+        // There is nothing to read in this partition, so it is neither assigned nor waited for.
         if until.is_some_and(|until| from >= until) {
             continue;
         }
@@ -156,6 +168,8 @@ async fn assign(consumer: &mut Consumer, mut client: Client, flags: &Flags, span
     Ok(span.until.map(|_| last))
 }
 
+/// Returns the partitions that the arguments and `--partitions` select. A topic that is named but missing is an error;
+/// a regex may match nothing.
 async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicPartition>, Ended> {
     let names: BTreeSet<&str> = flags.arguments.iter().map(String::as_str).collect();
     let known = client
@@ -190,14 +204,20 @@ async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicParti
 /// The state of the command while it prints records.
 struct Printing {
     form: Form,
+    /// Number of records after which to stop (`--num`). `None` means no limit.
     most: Option<u64>,
+    /// Offsets at which to stop, exclusive. `None` means that reading never ends.
     ends: Option<Ends>,
+    /// Number of records printed so far.
     count: u64,
     output: io::BufWriter<io::Stdout>,
+    /// Set once enough records are printed, or the output is closed.
     is_over: bool,
 }
 
 impl Printing {
+    /// Polls until the command is over. The output is flushed after each poll, so that a reader of the pipe sees
+    /// records at once.
     async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
         while !self.is_over && !self.has_all(consumer) {
             let patience = if self.ends.is_some() { LOOK } else { FOREVER };
@@ -210,7 +230,8 @@ impl Printing {
         Ok(())
     }
 
-    /// Whether all ends are reached. Compares positions, because the last offsets may hold transaction markers instead of visible records.
+    /// Whether all ends are reached. Compares positions, because the last offsets may hold transaction markers instead
+    /// of visible records.
     fn has_all(&self, consumer: &Consumer) -> bool {
         let Some(ends) = &self.ends else { return false };
         let read = consumer.positions().filter(|position| {
@@ -224,6 +245,7 @@ impl Printing {
     fn print(&mut self, arrived: &Arrived<'_>) -> bool {
         let place = TopicPartition::new(arrived.topic, arrived.partition);
         let end = self.ends.as_ref().and_then(|ends| ends.get(&place));
+        // Skip records beyond this partition's end, but continue: other partitions may not have reached theirs.
         if end.is_some_and(|end| arrived.record.offset >= *end) {
             return true;
         }
@@ -236,7 +258,9 @@ impl Printing {
 
 /// How records are printed.
 enum Form {
+    /// A format that the user gave with `--format`.
     Pieces(Vec<Piece>),
+    /// One JSON object per record. `--meta-only` leaves the value out.
     Json { is_pretty: bool, has_value: bool },
 }
 
@@ -251,6 +275,7 @@ impl Form {
         }
     }
 
+    /// Returns the bytes to print for a record. `count` is its running number, for `%i`.
     fn text(&self, arrived: &Arrived<'_>, count: u64) -> Vec<u8> {
         let record = &arrived.record;
         let headers: Vec<_> = record.headers().collect();
@@ -280,7 +305,7 @@ impl Form {
     }
 }
 
-/// Leaves out fields that the record does not have.
+/// Converts a record to JSON. A null key, a null value and an empty list of headers are left out.
 fn json(record: &Shown<'_>, has_value: bool) -> Json {
     let text = |bytes: &[u8]| Json::text(String::from_utf8_lossy(bytes));
     let header = |(key, value): &(&[u8], Option<&[u8]>)| {
@@ -305,6 +330,7 @@ fn json(record: &Shown<'_>, has_value: bool) -> Json {
     Json::Object(fields.collect())
 }
 
+/// Formats JSON with one field per line, indented by two spaces for each level.
 fn pretty(json: &Json, depth: usize) -> String {
     let inside = "  ".repeat(depth + 1);
     let (open, lines, close): (_, Vec<String>, _) = match json {

@@ -13,6 +13,7 @@ use ottla_schema::describe_configs_response::DescribeConfigsResult;
 use ottla_schema::metadata_response::MetadataResponseTopic;
 use std::collections::BTreeMap;
 
+/// Flags of `rpk topic describe`, in the notation of `flags.rs`.
 pub const FLAGS: &[&str] = &[
     "r:regex",
     "a:print-all",
@@ -21,6 +22,7 @@ pub const FLAGS: &[&str] = &[
     "s:print-summary",
 ];
 
+/// Prints the sections for each selected topic. If a named topic does not exist, fails before anything is printed.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let names = topics::named(flags)?;
     let mut client = client(keys)?;
@@ -72,6 +74,7 @@ fn summary(topic: &MetadataResponseTopic) -> Vec<Vec<String>> {
     rows.map(|(name, value)| vec![name.to_owned(), value]).into()
 }
 
+/// Returns the rows of the section CONFIGS, sorted by key, with the titles first.
 fn entries(configs: Vec<DescribeConfigsResult>) -> Vec<Vec<String>> {
     let mut rows: Vec<Vec<String>> = configs
         .into_iter()
@@ -86,6 +89,7 @@ fn entries(configs: Vec<DescribeConfigsResult>) -> Vec<Vec<String>> {
     rows
 }
 
+/// Returns the rows of the section PARTITIONS, with the titles first. An offset that cannot be fetched is shown as `-`.
 async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Vec<Vec<String>>, Failure> {
     let name = topic.name.as_deref().unwrap_or_default();
     let of = |index| TopicPartition::new(name, index);

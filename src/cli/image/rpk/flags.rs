@@ -1,6 +1,7 @@
 //! Parses the flags of `rpk` in all forms that Go programs accept: `-n 3`, `-n3`, `--num 3` and `--num=3`.
 
-/// Flags of all commands. `X:config-opt=` declares `-X VALUE` and `--config-opt VALUE`. Without `=`, a flag has no value.
+/// Flags of all commands. `X:config-opt=` declares `-X VALUE` and `--config-opt VALUE`. Without `=`, a flag has no
+/// value.
 const EVERYWHERE: &[&str] = &[
     "X:config-opt=",
     "brokers=",
@@ -25,7 +26,9 @@ const EVERYWHERE: &[&str] = &[
 /// The flags and arguments of a command.
 #[derive(Debug, Default)]
 pub struct Flags {
+    /// Long name and value of each flag, in the order of the command line. A flag without a value has the value `true`.
     given: Vec<(&'static str, String)>,
+    /// The words that are not flags, such as the names of topics.
     pub arguments: Vec<String>,
 }
 
@@ -37,6 +40,7 @@ struct Flag {
 }
 
 impl Flag {
+    /// Parses a declaration like `n:num=`.
     fn read(text: &'static str) -> Flag {
         let (short, long) = text.split_once(':').unwrap_or(("", text));
         Flag {
@@ -47,7 +51,8 @@ impl Flag {
     }
 }
 
-/// Splits a command line into the two words of the command and everything else.
+/// Splits a command line into the two words of the command, such as `topic create`, and everything else. Flags of all
+/// commands may stand before or between these words. A missing word is empty.
 pub fn command(words: &[String]) -> ([&str; 2], Vec<String>) {
     let known: Vec<Flag> = EVERYWHERE.iter().copied().map(Flag::read).collect();
     let wants_value = |word: &str| {
@@ -78,6 +83,8 @@ pub fn command(words: &[String]) -> ([&str; 2], Vec<String>) {
 }
 
 impl Flags {
+    /// Parses the words that follow the command. `own` declares the command's flags in the notation of `EVERYWHERE`.
+    /// All words after `--` are arguments.
     pub fn read(words: &[String], own: &'static [&'static str]) -> Result<Flags, String> {
         // If a letter is declared twice, the command's own flag wins.
         let known: Vec<Flag> = own.iter().chain(EVERYWHERE).copied().map(Flag::read).collect();
@@ -112,7 +119,8 @@ impl Flags {
         Ok(flags)
     }
 
-    /// Reads a word with short flags. It may contain several letters. If a flag takes a value, the rest of the word is that value.
+    /// Reads a word with short flags. It may contain several letters. If a flag takes a value, the rest of the word is
+    /// that value.
     fn read_short<'w>(
         &mut self,
         word: &str,
@@ -147,20 +155,24 @@ impl Flags {
         named.for_each(|(name, _)| *name = to);
     }
 
+    /// Returns every value of a flag that may be repeated. Here and below, `name` is the long name without dashes.
     pub fn all<'f>(&'f self, name: &str) -> impl Iterator<Item = &'f str> {
         let named = self.given.iter().filter(move |(known, _)| *known == name);
         named.map(|(_, value)| value.as_str())
     }
 
+    /// Returns the value of a flag. If it is given several times, the last one wins.
     pub fn last(&self, name: &str) -> Option<&str> {
         let found = self.given.iter().rev().find(|(known, _)| *known == name);
         found.map(|(_, value)| value.as_str())
     }
 
+    /// Whether a flag is switched on. `--flag=false` counts as not given.
     pub fn has(&self, name: &str) -> bool {
         self.last(name).is_some_and(|value| value != "false")
     }
 
+    /// Parses the value of a flag, or returns `usual` if the flag is not given.
     pub fn number<T: std::str::FromStr>(&self, name: &str, usual: T) -> Result<T, String> {
         let Some(text) = self.last(name) else {
             return Ok(usual);

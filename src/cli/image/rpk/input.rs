@@ -1,4 +1,9 @@
-//! Reads records from a stream of bytes. In the format, each field either has a length before it or ends at a delimiter.
+//! Reads records from a stream of bytes. In the format, each field either has a length before it or ends at a
+//! delimiter.
+//!
+//! `rpk topic produce` uses this for its standard input. The format is that of `layout.rs`: `%k %v\n` reads a key up to
+//! the space and a value up to the line break, and `%V{big32}%v` reads a length of four bytes and then a value of that
+//! length.
 
 use crate::cli::image::rpk::layout;
 use crate::cli::image::rpk::layout::{Digits, Encoding, Field, Number, Piece};
@@ -9,7 +14,7 @@ use std::io::{BufRead, Read};
 /// Number of digits in the largest 64-bit number.
 const MOST_DIGITS: usize = 20;
 
-/// A record from the input.
+/// A record from the input. A field is `None` if the format does not contain it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Parsed {
     pub topic: Option<Vec<u8>>,
@@ -27,6 +32,7 @@ pub struct Input<R> {
 }
 
 impl<R: BufRead> Input<R> {
+    /// Fails if the format has parts that can only be printed, such as offsets or headers.
     pub fn new(input: R, pieces: Vec<Piece>, most: usize) -> Result<Input<R>, String> {
         let is_read = |piece: &Piece| match piece {
             Piece::Text(_) | Piece::Bytes(..) => true,
@@ -47,6 +53,7 @@ impl<R: BufRead> Input<R> {
             return Ok(None);
         }
         let pieces = self.pieces.clone();
+        // `lengths` collects the lengths that the input gives for later fields of this record.
         let (mut parsed, mut lengths) = (Parsed::default(), Vec::new());
         let mut rest = pieces.iter().peekable();
         while let Some(piece) = rest.next() {
@@ -60,6 +67,8 @@ impl<R: BufRead> Input<R> {
                 Piece::Headers(_) => {}
                 Piece::Bytes(field, encoding) => {
                     let length = lengths.iter().rev().find(|(known, _)| known == field);
+                    // A field ends after its length, if one was read. Otherwise it ends at the text that follows in the
+                    // format, or with the input if it is the last piece.
                     let bytes = match (length, rest.peek()) {
                         (Some((_, length)), _) => self.exactly(*length)?,
                         (None, Some(Piece::Text(delimiter))) => {
@@ -81,10 +90,12 @@ impl<R: BufRead> Input<R> {
         Ok(Some(parsed))
     }
 
+    /// Returns the buffered input without consuming it. It is empty only at the end of the input.
     fn fill(&mut self) -> Result<&[u8], String> {
         self.input.fill_buf().map_err(|error| error.to_string())
     }
 
+    /// Reads a field of known length. The length comes from the input, so it is checked before anything is read.
     fn exactly(&mut self, length: usize) -> Result<Vec<u8>, String> {
         if length > self.most {
             return Err(format!("a field of {length} bytes is longer than a record may be"));
@@ -98,6 +109,7 @@ impl<R: BufRead> Input<R> {
         }
     }
 
+    /// Skips literal text of the format, and fails if the input has something else there.
     fn expect(&mut self, text: &[u8]) -> Result<(), String> {
         if self.exactly(text.len())? == text {
             Ok(())
@@ -106,12 +118,16 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// Reads up to a delimiter and skips it. If the delimiter is empty, reads to the end of the input.
+    /// Reads up to a delimiter and skips it. If the delimiter is empty, reads to the end of the input. With `may_end`,
+    /// the end of the input may take the place of the delimiter.
     fn until(&mut self, delimiter: &[u8], may_end: bool) -> Result<Vec<u8>, String> {
         let mut bytes = Vec::new();
         loop {
+            // Read no more than the longest field with its delimiter, so that input without delimiters cannot fill the
+            // memory.
             let room = (self.most + delimiter.len()).saturating_sub(bytes.len()) as u64;
             let mut input = (&mut self.input).take(room);
+            // Read up to the last byte of the delimiter, then check whether all of it is there.
             let read = match delimiter.last() {
                 Some(last) => input.read_until(*last, &mut bytes),
                 None => input.read_to_end(&mut bytes),
@@ -134,6 +150,7 @@ impl<R: BufRead> Input<R> {
         }
     }
 
+    /// Reads a length or a partition. A decimal number ends before the first byte that is not a digit.
     fn number(&mut self, digits: Digits) -> Result<usize, String> {
         let number = match digits {
             Digits::Fixed(number) => Some(number),
@@ -159,6 +176,7 @@ impl<R: BufRead> Input<R> {
     }
 }
 
+/// Combines bytes into a number, the most significant byte first.
 fn joined<'a>(bytes: impl Iterator<Item = &'a u8>) -> usize {
     bytes.fold(0, |number, byte| number << 8 | usize::from(*byte))
 }

@@ -1,4 +1,8 @@
-//! The formats of `-f`: `%k %v\n` is the key, a space, the value and a line break; `%v{hex}` is the value in hexadecimal.
+//! The formats of `-f`: `%k %v\n` is the key, a space, the value and a line break; `%v{hex}` is the value in
+//! hexadecimal.
+//!
+//! `parse` turns a format into a list of `Piece`s. `show` prints a record with them, and `input.rs` reads records with
+//! them.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
@@ -7,6 +11,7 @@ use std::fmt::Write;
 /// A part of a format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
+    /// Literal text, with its escapes resolved. When records are read, it is a delimiter.
     Text(Vec<u8>),
     Bytes(Field, Encoding),
     Number(Number, Digits),
@@ -25,12 +30,17 @@ pub enum Field {
 /// A field that is a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Number {
+    /// Length in bytes: `%T`, `%K` or `%V`.
     Length(Field),
+    /// Number of headers: `%H`.
     Headers,
     Partition,
     Offset,
+    /// Leader epoch of the record: `%e`.
     Epoch,
+    /// Milliseconds since 1970: `%d`.
     Timestamp,
+    /// Running number of the record in this command, from 1: `%i`.
     Count,
 }
 
@@ -53,6 +63,7 @@ pub enum Digits {
     Big(usize),
     /// Little-endian, with this many bytes.
     Little(usize),
+    /// `false` for 0, otherwise `true`. It can only be printed.
     Bool,
     /// The number is part of the format and is not in the input, like the 3 in `%V{3}`.
     Fixed(usize),
@@ -72,6 +83,8 @@ pub struct Shown<'a> {
     pub count: u64,
 }
 
+/// Parses a format. `%%`, `%{` and `%}` stand for the character itself, and the escapes are `\t`, `\n`, `\r`, `\\` and
+/// `\xNN`.
 pub fn parse(text: &str) -> Result<Vec<Piece>, String> {
     let mut pieces = Vec::new();
     let mut rest = text.chars();
@@ -89,6 +102,7 @@ pub fn parse(text: &str) -> Result<Vec<Piece>, String> {
     Ok(pieces)
 }
 
+/// Appends literal text. Adjacent text becomes one piece, so that a delimiter may have several bytes.
 fn push(pieces: &mut Vec<Piece>, bytes: &[u8]) {
     match pieces.last_mut() {
         Some(Piece::Text(text)) => text.extend(bytes),
@@ -96,6 +110,7 @@ fn push(pieces: &mut Vec<Piece>, bytes: &[u8]) {
     }
 }
 
+/// Reads what follows a backslash, and returns the byte that it stands for.
 fn escaped(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
     let byte = match rest.next() {
         Some('t') => Some(b'\t'),
@@ -138,6 +153,7 @@ fn modifier(rest: &mut std::str::Chars<'_>) -> Result<String, String> {
     Ok(text)
 }
 
+/// Converts `%` with the letter `name` to a piece. `modifier` is the text in the braces after it, or empty.
 fn field(name: char, modifier: &str) -> Result<Piece, String> {
     let number = match name {
         't' => return Ok(Piece::Bytes(Field::Topic, encoding(modifier)?)),
@@ -168,6 +184,7 @@ fn encoding(modifier: &str) -> Result<Encoding, String> {
     }
 }
 
+/// Parses the modifier of a number. The number in `hex16`, `big32` or `little64` counts bits.
 fn digits(modifier: &str) -> Result<Digits, String> {
     let bits = |name: &str| match modifier.strip_prefix(name)? {
         "64" => Some(8),
@@ -191,6 +208,7 @@ fn digits(modifier: &str) -> Result<Digits, String> {
     })
 }
 
+/// Appends a record to `output` in the given format. A null key or value is printed as empty.
 pub fn show(pieces: &[Piece], record: &Shown<'_>, output: &mut Vec<u8>) {
     for piece in pieces {
         match piece {

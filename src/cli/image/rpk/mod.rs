@@ -1,4 +1,8 @@
-//! `rpk`: those of its commands that test modules, health checks, compose files and scripts call.
+//! `rpk`, Redpanda's command line tool: the commands that test modules, health checks, compose files and scripts call.
+//!
+//! `run` finds the command, parses its flags (`flags.rs`) and collects the connection settings (`keys`). Commands about
+//! topics then speak Kafka's protocol to the brokers; those about health and users call the admin API
+//! (`administration.rs`). `redpanda start` starts the broker itself (`start.rs`).
 
 mod administration;
 mod cluster;
@@ -52,8 +56,11 @@ const KEYS: [(&str, &str); 15] = [
 /// Keys that start like this are accepted, but have no effect.
 const WITHOUT_EFFECT: [&str; 3] = ["registry.", "cloud.", "globals."];
 
+/// The error for a command that is not supported.
 const KNOWN: &str = "rpk: only redpanda start, cluster health or info, security user, and topic create, delete, describe, list, produce or consume are known here";
 
+/// Runs a command; `words` are the arguments after `rpk`. Only `redpanda start` returns a broker to start. All other
+/// commands have ended when this returns.
 pub fn run(words: &[String]) -> Result<Action, String> {
     if let [redpanda, start, options @ ..] = words
         && redpanda == "redpanda"
@@ -96,7 +103,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
     Ok(Action::Done(ended))
 }
 
-/// Collects the settings from environment variables and flags. Flags win.
+/// Collects the connection settings. `-X` wins over the older flags, and these win over variables like `RPK_TLS_CA`.
 fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
     let mut keys = Keys::new();
     if let Some(brokers) = environment.get("REDPANDA_BROKERS") {
@@ -131,6 +138,7 @@ fn ready(way: Result<Way, String>) -> Result<Way, Ended> {
     Ok(way)
 }
 
+/// Returns the addresses of the brokers and the client properties for them, with the certificates loaded.
 fn to_brokers(keys: &Keys) -> Result<Way, Ended> {
     ready(redpanda::to_brokers(
         keys,
@@ -153,6 +161,7 @@ fn told(failure: &Failure) -> String {
     }
 }
 
+/// Returns a function that turns a failure into the error `unable to WHAT: REASON`.
 fn cannot<'f>(what: &'f str) -> impl Fn(Failure) -> Ended + 'f {
     move |failure| Ended::failed(format!("unable to {what}: {}", told(&failure)))
 }

@@ -1,4 +1,5 @@
-//! The range that `rpk topic consume` reads: `start`, `end`, `47`, `+2`, `-3`, `10:20`, `:end`, `@1700000000000`, `@-1h:end`.
+//! The range that `rpk topic consume` reads: `start`, `end`, `47`, `+2`, `-3`, `10:20`, `:end`, `@1700000000000`,
+//! `@-1h:end`.
 
 use std::time::Duration;
 
@@ -6,9 +7,12 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetBound {
     Start,
+    /// The end of the partition at the time when the command starts.
     End,
     At(i64),
+    /// This many offsets after the start of the partition: `+2`.
     AfterStart(i64),
+    /// This many offsets before the end of the partition: `-3`.
     BeforeEnd(i64),
     /// The first record with this timestamp or a later one.
     Time(i64),
@@ -18,13 +22,15 @@ pub enum OffsetBound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     pub from: OffsetBound,
-    /// If this is `None`, reading never ends.
+    /// The first offset that is not read. If this is `None`, reading never ends.
     pub until: Option<OffsetBound>,
 }
 
 /// The first offset and the end offset of a partition.
 pub type Bounds = (i64, i64);
 
+/// Parses the value of `--offset`: `FROM` or `FROM:UNTIL`, with an `@` in front if they are times. `now` is in
+/// milliseconds since 1970.
 pub fn parse(text: &str, now: i64) -> Result<Span, String> {
     let span = match text.strip_prefix('@') {
         Some(times) => span_of_times(times, now),
@@ -33,6 +39,7 @@ pub fn parse(text: &str, now: i64) -> Result<Span, String> {
     span.ok_or_else(|| format!("unable to parse offset \"{text}\""))
 }
 
+/// Parses a range without `@`. Only its start may be relative: the end is a plain offset, `end`, or missing.
 fn span_of_offsets(text: &str) -> Option<Span> {
     let offset = |text: &str| {
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -62,6 +69,8 @@ fn span_of_offsets(text: &str) -> Option<Span> {
     })
 }
 
+/// Parses a range of times. A duration in the second place counts from the first time, so `-2h:1h` is the hour that
+/// began two hours ago.
 fn span_of_times(text: &str, now: i64) -> Option<Span> {
     let (first, last) = text.split_once(':').unwrap_or((text, ""));
     if first.is_empty() && last.is_empty() {
@@ -83,8 +92,8 @@ fn span_of_times(text: &str, now: i64) -> Option<Span> {
     })
 }
 
-/// Parses a time. 13 digits are milliseconds since 1970, 9 or 10 digits are seconds. A duration is added to `begin`; with a `-` before it,
-/// it is subtracted from now.
+/// Parses a time. 13 digits are milliseconds since 1970, 9 or 10 digits are seconds. A duration is added to `begin`;
+/// with a `-` before it, it is subtracted from now.
 fn time(text: &str, now: i64, begin: i64) -> Option<i64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         let number: i64 = text.parse().ok()?;
@@ -125,7 +134,8 @@ fn milliseconds(text: &str) -> Option<i64> {
 }
 
 impl OffsetBound {
-    /// Converts the bound to an offset that exists in the partition. `of_time` is the offset found for `Time`, if there is one.
+    /// Converts the bound to an offset that exists in the partition. `of_time` is the offset found for `Time`, if there
+    /// is one.
     pub fn offset(self, (start, end): Bounds, of_time: Option<i64>) -> i64 {
         let offset = match self {
             OffsetBound::Start => start,

@@ -16,6 +16,7 @@ use std::io;
 use std::io::Write;
 use std::sync::Arc;
 
+/// Flags of `rpk topic produce`, in the notation of `flags.rs`.
 pub const FLAGS: &[&str] = &[
     "k:key=",
     "f:format=",
@@ -36,7 +37,7 @@ const OUTPUT: &str = "Produced to partition %p at offset %o with timestamp %d.\\
 /// Maximum size of a record. It is far above Kafka's default, because topics can allow larger records.
 const LARGEST: usize = 32 << 20;
 
-/// A record that is not acknowledged yet. Its fields are printed afterwards.
+/// A record that is not acknowledged yet. It is kept because `--output-format` may print its fields.
 #[derive(Clone)]
 struct Sent {
     key: Option<Vec<u8>>,
@@ -47,16 +48,21 @@ struct Sent {
 /// State shared by the reader of the input and the delivery reports.
 #[derive(Default)]
 struct Shared {
+    /// The records on their way, by their mark, which is their running number.
     sent: HashMap<u64, Sent>,
+    /// The first failed delivery. It ends the reading of the input.
     failure: Option<Failure>,
 }
 
+/// Sends records until the input ends, cannot be read, or a delivery fails. Waits for all records that are on their way
+/// before it returns. A failed delivery is reported in preference to a mistake in the input.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let format = layout::parse(flags.last("format").unwrap_or("%v\\n")).map_err(Ended::failed)?;
     let output = layout::parse(flags.last("output-format").unwrap_or(OUTPUT)).map_err(Ended::failed)?;
     let mut input = Input::new(io::stdin().lock(), format, LARGEST).map_err(Ended::failed)?;
     let template = Template::new(flags)?;
     let settings = settings(flags, keys)?;
+    // Look the topic up first, so that a missing topic is an error instead of being created by the producer.
     if !flags.has("allow-auto-topic-creation")
         && let Some(topic) = template.topic
     {
@@ -90,6 +96,8 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     }
 }
 
+/// Translates the flags into properties of Kafka's producer. The size limits are raised to `LARGEST`, so that it is the
+/// broker that decides which records are too large.
 fn settings(flags: &Flags, keys: &Keys) -> Result<Settings, Ended> {
     let mut way = to_brokers(keys)?;
     let largest = LARGEST.to_string();
@@ -106,6 +114,7 @@ fn settings(flags: &Flags, keys: &Keys) -> Result<Settings, Ended> {
     Settings::new(&way.servers, &way.properties).map_err(Ended::failed)
 }
 
+/// Prints the output format for each record of an acknowledged batch, or remembers why the batch failed.
 fn tell(delivery: &Delivery<'_>, output: &[Piece], shared: &Mutex<Shared>) {
     let mut shared = shared.lock();
     let mut text = Vec::new();
@@ -117,6 +126,7 @@ fn tell(delivery: &Delivery<'_>, output: &[Piece], shared: &Mutex<Shared>) {
             key: sent.key.as_deref(),
             value: sent.value.as_deref(),
             partition: delivery.partition,
+            // A negative base offset means that the offsets are unknown, as with `acks=0`.
             offset: if *first < 0 { -1 } else { first + place },
             timestamp: sent.timestamp,
             count: *mark,
@@ -138,7 +148,9 @@ struct Template<'f> {
     topic: Option<&'f str>,
     key: Option<&'f str>,
     headers: Vec<(&'f [u8], Option<&'f [u8]>)>,
+    /// The value of `--partition`. If it is `None`, the producer chooses, even if the input names a partition.
     partition: Option<i32>,
+    /// Whether an empty value is sent as null (`--tombstone`).
     has_tombstones: bool,
 }
 
@@ -160,6 +172,8 @@ impl<'f> Template<'f> {
         })
     }
 
+    /// Completes a record from the input with these defaults, and hands it to the producer. `mark` is its running
+    /// number, by which `tell` finds it again.
     async fn send(&self, parsed: Parsed, mark: u64, producer: &Producer, shared: &Mutex<Shared>) -> Result<(), Ended> {
         let topic = parsed.topic.map(|topic| String::from_utf8_lossy(&topic).into_owned());
         let Some(topic) = topic.as_deref().or(self.topic) else {

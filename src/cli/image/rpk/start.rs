@@ -1,4 +1,7 @@
 //! `rpk redpanda start`: starts a node with Redpanda's options and configuration files.
+//!
+//! The translation into Kafka's configuration is in `containers/redpanda.rs`. This file reads the files for it, and
+//! starts the admin API beside the broker.
 
 use crate::cli::image::administration::Cluster;
 use crate::cli::image::rpk::FILE;
@@ -15,8 +18,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-/// Configuration file of the cluster. Test modules copy this file before the container starts, but the node's file only after the start
-/// script has called `rpk`. That is early enough for Redpanda, which starts slowly. This program has to wait for the node's file.
+/// Configuration file of the cluster. Test modules copy it before the container starts, but copy the node's file only
+/// after the start script has called `rpk`. Redpanda starts so slowly that this is early enough; this program has to
+/// wait for the node's file. The presence of the cluster's file is the sign that the node's file will come.
 const EARLIER: &str = "/etc/redpanda/.bootstrap.yaml";
 /// Environment variable with a user that a new cluster has from the beginning.
 const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
@@ -25,6 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Ports of the admin API, the schema registry and the HTTP proxy. Some scripts wait until these are open.
 const PORTS: [&str; 3] = ["9644", "8081", "8082"];
 
+/// Opens the ports of Redpanda's other services, creates the first user if one is wanted, and returns the broker to
+/// start.
 pub fn start(options: &[String]) -> Result<Action, String> {
     let files = files(redpanda::names_listeners(options));
     let mut given = redpanda::configure(options, &files, &password()?);
@@ -67,7 +73,8 @@ fn password() -> Result<String, String> {
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Reads the node's configuration file. If a test module has yet to copy it, waits for it first.
+/// Reads the node's configuration file. If a test module has yet to copy it, waits for it first. `is_complete` means
+/// that the options name the listeners, so there is no need to wait.
 fn file(is_complete: bool) -> String {
     let until = Instant::now() + PATIENCE;
     let is_expected = !is_complete && Path::new(EARLIER).exists();

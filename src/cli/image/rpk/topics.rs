@@ -16,6 +16,7 @@ use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::metadata_response::MetadataResponseTopic;
 use regex::Regex;
 
+/// Flags of `rpk topic create`, in the notation of `flags.rs`. The next two constants are those of `delete` and `list`.
 pub const CREATE: &[&str] = &[
     "p:partitions=",
     "r:replicas=",
@@ -29,6 +30,8 @@ pub const LIST: &[&str] = &["i:internal", "r:regex"];
 /// Time limit within which the broker must complete a change.
 const PATIENCE_MS: i32 = 5_000;
 
+/// Creates all named topics with one request. Without `--partitions` or `--replicas` it sends -1, which means the
+/// broker's default.
 pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let partitions = flags.number("partitions", -1).map_err(Ended::failed)?;
     let replicas = flags.number("replicas", -1).map_err(Ended::failed)?;
@@ -68,6 +71,7 @@ pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     show(outcomes)
 }
 
+/// Deletes the named topics. With `--regex`, deletes all topics that match, except internal ones.
 pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let mut client = client(keys)?;
     let names: Vec<CompactString> = if flags.has("regex") {
@@ -85,6 +89,7 @@ pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
         ..DeleteTopicState::default()
     };
     let request = DeleteTopicsRequest {
+        // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
         topics: names.iter().map(state).collect(),
         topic_names: names,
         timeout_ms: PATIENCE_MS,
@@ -106,6 +111,7 @@ pub async fn list(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Formats topics as a table. The number of replicas is that of the first partition.
 pub fn listed(topics: &[MetadataResponseTopic]) -> String {
     let mut rows = vec![["NAME", "PARTITIONS", "REPLICAS"].map(str::to_owned).to_vec()];
     rows.extend(topics.iter().map(|topic| {
@@ -116,6 +122,7 @@ pub fn listed(topics: &[MetadataResponseTopic]) -> String {
     table(&rows)
 }
 
+/// Returns the arguments of the command, and fails if there are none.
 pub fn named(flags: &Flags) -> Result<&[String], Ended> {
     if flags.arguments.is_empty() {
         Err(Ended::failed("requires at least 1 arg(s), only received 0"))
@@ -124,7 +131,8 @@ pub fn named(flags: &Flags) -> Result<&[String], Ended> {
     }
 }
 
-/// Selects topics and sorts them by name. Internal topics are included only if they are named or asked for.
+/// Selects the topics that the arguments name or match, or all if there are no arguments, and sorts them by name.
+/// Internal topics are included only if they are named literally or a flag asks for them.
 pub fn chosen(mut topics: Vec<MetadataResponseTopic>, flags: &Flags) -> Result<Vec<MetadataResponseTopic>, Ended> {
     let names = &flags.arguments;
     let is_pattern = flags.has("regex");
@@ -152,7 +160,7 @@ pub fn chosen(mut topics: Vec<MetadataResponseTopic>, flags: &Flags) -> Result<V
     Ok(topics)
 }
 
-/// Prints the result for each topic. Returns an exit code if any of them failed.
+/// Prints the result for each topic. If any of them failed, ends with the exit code 1 and no further message.
 fn show<'a>(outcomes: impl Iterator<Item = (String, ErrorCode, Option<&'a str>)>) -> Result<(), Ended> {
     let mut rows = vec![["TOPIC", "STATUS"].map(str::to_owned).to_vec()];
     let mut has_failed = false;

@@ -10,18 +10,21 @@ use ottla_base::json::Json;
 use ottla_base::percent;
 use std::fs;
 
+/// Flags of `rpk security user`, in the notation of `flags.rs`.
 pub const FLAGS: &[&str] = &["p:new-password=", "mechanism="];
 
 const PATH: &str = "/v1/security/users";
 const USUAL_MECHANISM: &str = "SCRAM-SHA-256";
 
-/// `--password` is the password of the new user. If `--new-password` is given, too, `--password` is that of the caller.
+/// Settles what `--password` means. Alone, it is the password of the new user. Together with `--new-password`, it is
+/// that of the caller. Call this before the connection settings are collected.
 pub fn read_password(flags: &mut Flags) {
     if flags.last("new-password").is_none() {
         flags.rename("password", "new-password");
     }
 }
 
+/// Runs `list`, `create`, `update` or `delete`, which is the first of the remaining arguments.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let administration = Administration::new(keys, &fs::read_to_string(FILE).unwrap_or_default())?;
     let arguments: Vec<&str> = flags.arguments.iter().map(String::as_str).collect();
@@ -68,6 +71,7 @@ async fn list(administration: &Administration) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Returns the path of one user. The name is percent-encoded, because it may contain any character.
 fn path_of(name: &str) -> String {
     format!("{PATH}/{}", percent::encode(name))
 }
