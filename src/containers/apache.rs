@@ -1,4 +1,7 @@
 //! How the images `apache/kafka` and `apache/kafka-native` turn environment variables into configuration.
+//!
+//! The rules for names and secrets are in `variables.rs`. This file adds what only these images do: they require a
+//! cluster id, and they combine the variables with a mounted file.
 
 use crate::containers::variables::{Completing, value};
 use crate::containers::{Environment, Secrets, lines, variables};
@@ -22,8 +25,9 @@ pub fn complete(environment: &mut Environment, secrets: Secrets<'_>) -> Result<V
     Ok(told)
 }
 
-/// Returns the text of `server.properties`: the mounted file, then the variables, which win because they come last. The image's own file
-/// is used only if there is neither. Even a single variable replaces all of its values.
+/// Returns the text of `server.properties`: the mounted file, then the variables, which win because they come last.
+/// `usual`, the image's own file, is used only if there is neither. So even a single variable discards all of its
+/// values.
 pub fn server_properties(environment: &Environment, mounted: Option<&str>, usual: &str) -> String {
     let given: Properties = variables::keys(environment);
     let text = match (mounted, given.is_empty()) {

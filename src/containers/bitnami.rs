@@ -1,4 +1,7 @@
 //! How the image `bitnami/kafka` turns environment variables into configuration.
+//!
+//! A variable like `KAFKA_CFG_NUM_PARTITIONS` sets a key directly. Other variables name users, passwords and
+//! certificates, from which `security.rs` derives the keys for SASL and TLS.
 
 mod security;
 
@@ -7,7 +10,8 @@ pub use security::{client, scram_users};
 use crate::containers::{Environment, Secrets, variables};
 use ottla_base::config::Properties;
 
-/// Older names of variables, and the current ones, without the prefixes `KAFKA_` and `KAFKA_CFG_`. If both are set, the older one wins.
+/// Older names of variables, and the current ones, without the prefixes `KAFKA_` and `KAFKA_CFG_`. If both are set, the
+/// older one wins.
 const RENAMED: [(&str, &str); 5] = [
     ("LOGS_DIRS", "LOG_DIRS"),
     ("SEGMENT_BYTES", "LOG_SEGMENT_BYTES"),
@@ -107,7 +111,8 @@ fn from_files(given: &Environment, secrets: Secrets<'_>) -> Environment {
     environment
 }
 
-/// Returns the keys that variables set directly.
+/// Returns the keys that variables set directly. Names with `KAFKA_CFG_` are read first, so that the older and the
+/// short names win over them.
 fn named(environment: &Environment) -> Properties {
     let new = environment
         .iter()

@@ -1,4 +1,8 @@
-//! How the images `confluentinc/cp-kafka` and `confluentinc/confluent-local` turn environment variables into configuration.
+//! How the images `confluentinc/cp-kafka` and `confluentinc/confluent-local` turn environment variables into
+//! configuration.
+//!
+//! Both images share one function. `cp-kafka` needs a full configuration from the user, while `confluent-local` has
+//! defaults for a single node.
 
 use crate::containers::variables::{Completing, everywhere, value};
 use crate::containers::{Configured, Environment, Secrets, variables};
@@ -50,6 +54,7 @@ pub fn configure(given: &Environment, secrets: Secrets<'_>) -> Result<Configured
     }
     let says = |name: &str| value(given, name).is_some();
     let is_local = !says("KAFKA_PROCESS_ROLES") && !says("KAFKA_ZOOKEEPER_CONNECT");
+    // If only the advertised listeners are given, open those, and the controller's listener that the defaults name.
     if is_local {
         let told = value(given, "KAFKA_ADVERTISED_LISTENERS").map(everywhere);
         if let (Some(told), false) = (told, says("KAFKA_LISTENERS")) {

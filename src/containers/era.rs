@@ -1,4 +1,9 @@
-//! Converts configurations from the time of ZooKeeper to KRaft, because compose files and test modules still contain them.
+//! Converts configurations from the time of ZooKeeper to KRaft, because compose files and test modules still contain
+//! them.
+//!
+//! There is no ZooKeeper here, so its keys are dropped, and a broker without `process.roles` runs as a single node with
+//! its own controller. Keys that Kafka has removed since, like `advertised.host.name`, are translated to their
+//! successors.
 
 use ottla_base::config::Properties;
 
@@ -15,11 +20,14 @@ const AUTHORIZERS: [&str; 2] = [
 ];
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// Converts a configuration to KRaft. Returns a warning for the user, if there is a reason for one.
+/// Converts a configuration to KRaft. Also sets the default of `log.dirs` that Kafka has, and for a single node that of
+/// `listeners`. It is applied to every configuration in an image. Returns a warning if `zookeeper.connect` is dropped
+/// and the broker becomes a cluster of its own.
 pub fn renew(given: &mut Properties) -> Option<String> {
     let had_zookeeper = uses_zookeeper(given);
     if had_zookeeper && !opens_for_controllers(given) {
-        // This is a KRaft configuration file, started with options for ZooKeeper. The options win, so drop the file's roles and controllers.
+        // This is a KRaft configuration file, started with options for ZooKeeper. The options win, so drop the file's
+        // roles and controllers.
         given.retain(|name, _| name != "process.roles" && !name.starts_with("controller."));
     }
     given.retain(|name, _| !GONE.iter().any(|gone| name.starts_with(gone)));
@@ -53,6 +61,7 @@ pub fn renew(given: &mut Properties) -> Option<String> {
         .then(|| "zookeeper.connect is ignored: this broker needs no ZooKeeper, and is a cluster of its own".to_owned())
 }
 
+/// Whether `listeners` contains the controller's listener.
 fn opens_for_controllers(given: &Properties) -> bool {
     let name = given
         .get("controller.listener.names")
@@ -63,11 +72,13 @@ fn opens_for_controllers(given: &Properties) -> bool {
         .any(|listener| listener.trim().starts_with(&format!("{name}://")))
 }
 
+/// Whether `zookeeper.connect` is set. Ask before `renew`, which removes that key.
 pub fn uses_zookeeper(given: &Properties) -> bool {
     given.get("zookeeper.connect").is_some_and(|place| !place.is_empty())
 }
 
-/// Builds a listener from a host and a port, which used to be separate keys.
+/// Builds a listener from a host and a port, which used to be separate keys. The old keys are removed in any case, and
+/// `key` is left alone if it is already set.
 fn address(given: &mut Properties, key: &str, parts: [&str; 2]) {
     let [host, port] = parts.map(|part| given.remove(part).filter(|text| !text.is_empty()));
     // If a service has the name `kafka`, Kubernetes sets KAFKA_PORT to an address like `tcp://10.0.0.1:9092`.

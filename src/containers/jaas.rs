@@ -1,6 +1,8 @@
 //! Writes names and passwords as `sasl.jaas.config` values, in Java's notation.
 
+/// Class of the login module for the mechanism PLAIN.
 pub const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+/// Class of the login module for both SCRAM mechanisms.
 pub const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
 /// Returns a value for `sasl.jaas.config`. Special characters in the options are escaped.

@@ -14,7 +14,8 @@ pub struct ImageLogging {
 }
 
 impl ImageLogging {
-    /// Reads the log levels from the variables of Kafka's images.
+    /// Reads the log levels from `KAFKA_LOG4J_ROOT_LOGLEVEL` and from `KAFKA_LOG4J_LOGGERS`, which is a list like
+    /// `logger=LEVEL,other=LEVEL`.
     pub fn new(startup_lines: StartupLines, environment: &Environment) -> ImageLogging {
         let root = value(environment, "KAFKA_LOG4J_ROOT_LOGLEVEL").map(|level| (ROOT, level));
         let loggers = value(environment, "KAFKA_LOG4J_LOGGERS").unwrap_or_default();

@@ -1,7 +1,11 @@
-//! Compatibility with other container images: turns their environment variables into Kafka's configuration, and prints the log lines
-//! that scripts wait for.
+//! Compatibility with other container images: turns their environment variables into Kafka's configuration, and prints
+//! the log lines that scripts wait for.
 //!
 //! This module does not read files or variables itself. `cli/image/` does that, for the scripts in `image/tree/`.
+//!
+//! Each family of images has a file: `apache.rs`, `confluent.rs`, `bitnami.rs` and `redpanda.rs`. Begin with
+//! `variables.rs`, which has the rules that the first two share. `era.rs` converts configurations that were written for
+//! ZooKeeper.
 
 pub mod apache;
 pub mod bitnami;

@@ -1,4 +1,7 @@
 //! Translates the flags of `rpk redpanda start` and the fields of `redpanda.yaml` into Kafka's configuration.
+//!
+//! The YAML is not really parsed. The few fields that matter are found by their names and their indentation, and all
+//! others are ignored. Functions with an argument `file` take the text of the configuration, not its path.
 
 mod certificates;
 mod connection;
@@ -11,6 +14,7 @@ pub use certificates::{of_administration, read_files};
 pub use connection::{Keys, Way, to_administration, to_brokers};
 pub use security::{first_user, own_login};
 
+/// The log dir: the folder in which Redpanda keeps its data.
 const DATA: &str = "/var/lib/redpanda/data";
 /// Name of listeners for which none is given.
 const UNNAMED: &str = "DEFAULT";
@@ -18,12 +22,15 @@ const UNNAMED: &str = "DEFAULT";
 /// A listener in Redpanda's configuration.
 struct Listener {
     name: String,
+    /// Address as `HOST:PORT`.
     address: String,
-    /// How clients log in, if this is set for the listener.
+    /// The listener's `authentication_method`. `sasl` requires a login and any other value does not. With `None`,
+    /// `enable_sasl` decides.
     method: Option<String>,
 }
 
-/// Converts options and configuration files. Options win. The node uses `password` if it must log in to itself.
+/// Converts options and configuration files. Options win. The node uses `password` if it must log in to itself. The
+/// result may still name files in place of certificates; the caller must pass it to `read_files`.
 pub fn configure(options: &[String], file: &str, password: &str) -> Properties {
     let options = pairs(options);
     let last = |name: &str| {
@@ -51,6 +58,7 @@ pub fn configure(options: &[String], file: &str, password: &str) -> Properties {
         ("log.dirs", DATA.to_owned()),
         ("listeners", list(&opened)),
         ("listener.security.protocol.map", security.protocols(&opened)),
+        // The first listener is the node's own, if there is one.
         (
             "inter.broker.listener.name",
             opened.first().map_or("", |listener| &listener.name).to_owned(),
@@ -83,7 +91,8 @@ pub fn configure(options: &[String], file: &str, password: &str) -> Properties {
     properties
 }
 
-/// Names in `--set`, and the corresponding keys of Kafka.
+/// The settings in `--set` that have a counterpart in Kafka, with Kafka's key. Settings about security are read in
+/// `security.rs`, and all others are ignored.
 const SETTINGS: [(&str, &str); 3] = [
     ("redpanda.auto_create_topics_enabled", "auto.create.topics.enable"),
     ("redpanda.default_topic_partitions", "num.partitions"),
@@ -100,17 +109,18 @@ pub fn guards_administration(options: &[String], file: &str) -> bool {
     Security::new(&pairs(options), file).guards_administration
 }
 
-/// Returns the address of the broker for programs on the same machine.
+/// Returns the address of the broker for programs on the same machine: `localhost` with the port of the first listener.
 pub fn inside(given: &Properties) -> String {
     let first = given.get("listeners").and_then(|listeners| listeners.split(',').next());
     let port = first.and_then(|listener| Some(listener.rsplit_once(':')?.1));
     format!("localhost:{}", port.unwrap_or("9092"))
 }
 
-/// Splits options like `--name value` and `--name=value`. If another option follows a name, its value is empty. In Redpanda's own compose
-/// files, name and value are a single word with a space.
+/// Splits options like `--name value` and `--name=value`. If another option follows a name, its value is empty. In
+/// Redpanda's own compose files, name and value are a single word with a space.
 fn pairs(words: &[String]) -> Vec<(String, String)> {
     let mut pairs: Vec<(String, String)> = Vec::new();
+    // Whether the last option has no value yet, so that the next word may be its value.
     let mut open = false;
     for word in words {
         match (word.starts_with("--"), word.split_once(['=', ' ']), pairs.last_mut()) {
@@ -158,6 +168,7 @@ fn entries<'a>(file: &'a str, key: &str) -> Vec<Vec<(&'a str, &'a str)>> {
         return Vec::new();
     };
     let mut entries: Vec<Vec<(&str, &str)>> = Vec::new();
+    // In YAML, the entries of a list may be indented no deeper than their key.
     for line in lines.take_while(|line| depth(line) > depth(head) || line.trim_start().starts_with('-')) {
         let text = line.trim();
         if text.starts_with('-') || entries.is_empty() {
@@ -171,7 +182,7 @@ fn entries<'a>(file: &'a str, key: &str) -> Vec<Vec<(&'a str, &'a str)>> {
     entries
 }
 
-/// Last value of a field in an entry.
+/// Returns the value of a field in an entry. If the field occurs twice, the last one wins.
 fn said<'a>(entry: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
     let found = entry.iter().rev().find(|(known, _)| *known == name);
     found.map(|(_, value)| *value)

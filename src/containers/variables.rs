@@ -1,4 +1,5 @@
-//! Rules that the images of Apache and Confluent share: variables that are derived from others, and the conversion of names to keys.
+//! Rules that the images of Apache and Confluent share: variables that are derived from others, and the conversion of
+//! names to keys.
 
 use crate::containers::{Environment, Secrets};
 use ottla_base::config::{Properties, keys};
@@ -34,13 +35,14 @@ pub fn keys(environment: &Environment) -> Properties {
         .collect()
 }
 
-/// Whether a variable sets its key. Compose files pass unset variables as empty ones, so an empty value counts only if the key accepts one and has
-/// another default.
+/// Whether a variable sets its key. Compose files pass unset variables as empty ones, so an empty value counts only if
+/// the key has a default and accepts an empty value. Keys that are not known here always count.
 pub fn has_meaning(key: &str, value: &str) -> bool {
     let declared = keys::broker(key).filter(|_| value.trim().is_empty());
     declared.is_none_or(|key| key.default_text().is_some() && key.parse(value).is_ok())
 }
 
+/// Converts a name without `KAFKA_` to a key. Three underscores must be replaced before two.
 fn key(name: &str) -> String {
     name.to_lowercase()
         .replace('_', ".")
@@ -62,12 +64,14 @@ pub struct Completing<'a> {
 }
 
 impl Completing<'_> {
+    /// Returns the value of a required variable, or the image's error if it is missing or empty.
     pub fn needed(&self, name: &str) -> Result<String, String> {
         let found = value(self.environment, name).map(str::to_owned);
         found.ok_or_else(|| (self.missing)(name))
     }
 
-    /// If `KAFKA_LISTENERS` is not set, the broker listens on all addresses, with the ports that it advertises.
+    /// If `KAFKA_LISTENERS` is not set, the broker listens on all addresses, with the ports that it advertises. Fails
+    /// if a node that is only a controller advertises listeners.
     pub fn listeners(&mut self) -> Result<(), String> {
         if value(self.environment, "KAFKA_PROCESS_ROLES") == Some("controller") {
             if value(self.environment, "KAFKA_ADVERTISED_LISTENERS").is_some() {
@@ -82,7 +86,9 @@ impl Completing<'_> {
         Ok(())
     }
 
-    /// Adds the paths and passwords of key stores, which users give as names of files. Returns the lines that the images print meanwhile.
+    /// Adds the paths and passwords of key stores, which users give as names of files. Returns the lines that the
+    /// images print meanwhile. Whether TLS or SASL is used follows from the names in `KAFKA_ADVERTISED_LISTENERS`, not
+    /// from the map of protocols. The trust store is required only if clients are asked for certificates.
     pub fn security(&mut self) -> Result<Vec<String>, String> {
         let mut told = Vec::new();
         let listeners = value(self.environment, "KAFKA_ADVERTISED_LISTENERS").unwrap_or_default();
@@ -112,6 +118,7 @@ impl Completing<'_> {
         Ok(told)
     }
 
+    /// Sets `STORE_LOCATION` to the path of the secret that `STORE_FILENAME` names.
     fn location(&mut self, store: &str) -> Result<(), String> {
         let file = self.needed(&format!("{store}_FILENAME"))?;
         let (path, _) = self.secret(&file)?;
@@ -119,6 +126,7 @@ impl Completing<'_> {
         Ok(())
     }
 
+    /// Sets `OF_PASSWORD` to the content of the secret that `OF_CREDENTIALS` names.
     fn password(&mut self, of: &str) -> Result<(), String> {
         let file = self.needed(&format!("{of}_CREDENTIALS"))?;
         let (_, bytes) = self.secret(&file)?;
@@ -127,6 +135,7 @@ impl Completing<'_> {
         Ok(())
     }
 
+    /// Returns the path and the content of a file in the folder of secrets.
     fn secret(&self, file: &str) -> Result<(String, Vec<u8>), String> {
         let path = format!("{SECRETS}/{file}");
         match (self.secrets)(&path) {
@@ -136,7 +145,8 @@ impl Completing<'_> {
     }
 }
 
-/// Returns the same listeners, opened on all addresses of this machine.
+/// Returns the same listeners, opened on all addresses of this machine. For example, `PLAINTEXT://kafka:9092` becomes
+/// `PLAINTEXT://0.0.0.0:9092`.
 pub fn everywhere(listeners: &str) -> String {
     let moved = |entry: &str| match entry.split_once("://") {
         Some((name, address)) => {

@@ -1,4 +1,8 @@
 //! Users and key stores, which the image configures from a few variables with names and passwords.
+//!
+//! Each listener with SASL gets a JAAS configuration for each of its mechanisms. PLAIN users are part of that
+//! configuration. SCRAM users must be in the metadata log instead, so `scram_users` lists them for the script that
+//! formats the log dir.
 
 use crate::containers::variables::value;
 use crate::containers::{Environment, Secrets, jaas, literal};
@@ -13,15 +17,21 @@ const CERTIFICATES: &str = "/opt/bitnami/kafka/config/certs";
 /// Name and password.
 type Credentials = (String, String);
 
-/// The users for each kind of listener. `named` contains the keys that variables set directly.
+/// The users that may log in, for each kind of listener.
 struct Users<'a> {
+    /// The keys that variables set directly. They tell which listeners and mechanisms exist.
     named: &'a Properties,
+    /// From `KAFKA_CLIENT_USERS` and `KAFKA_CLIENT_PASSWORDS`, paired by position.
     clients: Vec<Credentials>,
+    /// The user as which brokers log in to each other.
     brokers: Credentials,
+    /// The user as which nodes log in to a controller.
     controllers: Credentials,
 }
 
 impl Users<'_> {
+    /// Reads the users from the variables, with the image's default names and passwords. Lists may be separated by
+    /// commas, semicolons or spaces.
     fn new<'a>(environment: &Environment, named: &'a Properties) -> Result<Users<'a>, String> {
         let text = |name: &str, usual: &str| value(environment, name).unwrap_or(usual).to_owned();
         let list = |name: &str, usual: &str| -> Vec<String> {
@@ -41,7 +51,8 @@ impl Users<'_> {
         }
         let clients: Vec<Credentials> = names.into_iter().zip(passwords).collect();
         let brokers = text("KAFKA_INTER_BROKER_USER", "user");
-        // Brokers may log in as one of the clients. By default they then use its password, because each user has only one.
+        // Brokers may log in as one of the clients. By default they then use its password, because each user has only
+        // one.
         let same = clients.iter().find(|(name, _)| *name == brokers);
         let usual = same.map_or("bitnami", |(_, password)| password.as_str());
         let password = text("KAFKA_INTER_BROKER_PASSWORD", usual);
@@ -65,7 +76,8 @@ impl Users<'_> {
         list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect()
     }
 
-    /// Returns the names and security protocols of the listeners.
+    /// Returns the names and security protocols of the listeners. Without `listener.security.protocol.map`, the name of
+    /// each listener is its protocol.
     fn protocols(&self) -> Vec<(&str, &str)> {
         let map = self.named("listener.security.protocol.map", "");
         let mapped: Vec<(&str, &str)> = map
@@ -91,6 +103,8 @@ impl Users<'_> {
         let mut set = |mechanism: &str, module: String| {
             properties.insert(mechanism_key(listener, mechanism, "sasl.jaas.config"), module);
         };
+        // A controller's listener has one mechanism and one user. All other listeners accept the clients with every
+        // mechanism.
         let controller_listeners = self.named("controller.listener.names", "CONTROLLER");
         let is_for_brokers = listener == self.named("inter.broker.listener.name", "INTERNAL");
         if !is_for_brokers && controller_listeners.split(',').any(|name| name.trim() == listener) {
@@ -114,12 +128,13 @@ impl Users<'_> {
     }
 }
 
-/// Returns a JAAS configuration. `own` is the user as which this node logs in to others. `users` only matter for PLAIN, because SCRAM
-/// credentials are in the metadata log.
+/// Returns a JAAS configuration. `own` is the user as which this node logs in to others. `users` only matter for PLAIN,
+/// because SCRAM credentials are in the metadata log.
 fn module(mechanism: &str, own: Option<&Credentials>, users: &[Credentials]) -> String {
     literal(&login(mechanism, own, users))
 }
 
+/// Like `module`, but not yet escaped for a properties file.
 fn login(mechanism: &str, own: Option<&Credentials>, users: &[Credentials]) -> String {
     let keys: Vec<String> = users.iter().map(|(name, _)| format!("user_{name}")).collect();
     let own = own.map(|(name, password)| [("username", name.as_str()), ("password", password)]);
@@ -134,6 +149,8 @@ fn login(mechanism: &str, own: Option<&Credentials>, users: &[Credentials]) -> S
     jaas::login(jaas::PLAIN, own.chain(users))
 }
 
+/// Derives the broker's keys for SASL and TLS. Fails if users and passwords do not pair up, or if a listener uses TLS
+/// and a certificate is missing.
 pub fn keys(environment: &Environment, named: &Properties, secrets: Secrets<'_>) -> Result<Properties, String> {
     let users = Users::new(environment, named)?;
     let mut properties = Properties::new();
@@ -158,7 +175,8 @@ pub fn keys(environment: &Environment, named: &Properties, secrets: Secrets<'_>)
     Ok(properties)
 }
 
-/// Adds the broker's key store, and the trust store with the certificates that it accepts.
+/// Adds the broker's key store, and the trust store with the certificates that it accepts. Stores in PEM format are
+/// copied into the configuration. For other formats, only their paths are set.
 fn stores(environment: &Environment, secrets: Secrets<'_>, properties: &mut Properties) -> Result<(), String> {
     let mut set = |key: &str, text: &str| properties.insert(key.to_owned(), text.to_owned());
     let kind = value(environment, "KAFKA_TLS_TYPE").unwrap_or("JKS");
@@ -231,6 +249,7 @@ pub fn scram_users(given: &Environment, secrets: Secrets<'_>) -> Result<Vec<Stri
     for (mechanism, (name, password)) in all.chain(nodes).filter(|(mechanism, _)| mechanism.starts_with("SCRAM")) {
         // The reader removes one pair of quotes, so that a password may itself start and end with quotes.
         let user = format!("{mechanism}=[name={name},password=\"{password}\"]");
+        // Each user is listed once per mechanism. If a node logs in as one of the clients, the client's password wins.
         let is_known = shown
             .iter()
             .any(|known| known.starts_with(&format!("{mechanism}=[name={name},")));
@@ -241,7 +260,8 @@ pub fn scram_users(given: &Environment, secrets: Secrets<'_>) -> Result<Vec<Stri
     Ok(shown)
 }
 
-/// Properties with which tools in the container log in as the first client, for `producer.properties` and `consumer.properties`.
+/// Properties with which tools in the container log in as the first client, for `producer.properties` and
+/// `consumer.properties`. They are empty if the clients' listener needs no login.
 pub fn client(given: &Environment, secrets: Secrets<'_>) -> Result<Properties, String> {
     let environment = super::from_files(given, secrets);
     let named = super::named(&environment);

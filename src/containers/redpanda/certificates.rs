@@ -21,7 +21,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Reads the settings of all listeners that use TLS.
+    /// Reads the settings of all listeners below `key` that have TLS enabled. `file` is the text of the configuration.
     pub fn wanted(file: &str, key: &str) -> Vec<Certificates> {
         let entries = entries(file, key).into_iter();
         let wanted = entries.filter(|entry| said(entry, "enabled") == Some("true"));
@@ -57,7 +57,8 @@ pub fn of_administration(file: &str) -> Option<Properties> {
     Some(Certificates::wanted(file, "admin_api_tls").into_iter().next()?.keys)
 }
 
-/// Replaces the paths of files by their contents.
+/// Replaces the paths of files by their contents. Kafka's keys for PEM expect the certificate itself, while Redpanda's
+/// fields name a file.
 pub fn read_files(keys: &mut Properties, read: impl Fn(&str) -> Result<String, String>) -> Result<(), String> {
     let is_file = |key: &str| FILES.iter().any(|(_, known)| key.ends_with(known));
     for (_, value) in keys.iter_mut().filter(|(key, _)| is_file(key)) {

@@ -1,6 +1,7 @@
 //! Tells `rpk` how to reach the brokers and the admin API: converts its keys to the properties of Kafka's clients.
 //!
-//! Without `brokers`, `rpk` connects to the node on the same machine, and takes address and certificates from the node's own configuration file.
+//! Without `brokers`, `rpk` connects to the node on the same machine, and takes address and certificates from the
+//! node's own configuration file.
 
 use crate::containers::jaas;
 use crate::containers::redpanda::certificates::Certificates;
@@ -22,6 +23,8 @@ pub struct Way {
     pub properties: Properties,
 }
 
+/// Returns how to reach the brokers. `file` is the text of the node's configuration. The security protocol follows from
+/// the keys: SASL if there is a `user`, and TLS if the `tls.` keys or the node's own listener ask for it.
 pub fn to_brokers(keys: &Keys, file: &str) -> Result<Way, String> {
     let named = said(keys, "brokers");
     let own = in_file(file, "kafka_api")
@@ -55,6 +58,7 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<Way, String> {
     })
 }
 
+/// Returns how to reach the admin API. The login is not among the properties, because it is sent as an HTTP header.
 pub fn to_administration(keys: &Keys, file: &str) -> Result<Way, String> {
     let named = said(keys, "admin.hosts");
     let certificates = certificates::of_administration(file).filter(|_| named.is_none());
@@ -68,12 +72,14 @@ pub fn to_administration(keys: &Keys, file: &str) -> Result<Way, String> {
     })
 }
 
+/// Returns the trimmed value of a key. An empty one counts as missing.
 fn said<'k>(keys: &'k Keys, key: &str) -> Option<&'k str> {
     keys.get(key)
         .map(|value| value.trim())
         .filter(|value| !value.is_empty())
 }
 
+/// Returns the SASL properties for a user. Every mechanism but PLAIN uses the login module for SCRAM.
 fn login(user: &str, keys: &Keys) -> Properties {
     let mechanism = said(keys, "sasl.mechanism").unwrap_or(USUAL_MECHANISM).to_uppercase();
     let module = if mechanism == "PLAIN" { jaas::PLAIN } else { jaas::SCRAM };
@@ -84,7 +90,8 @@ fn login(user: &str, keys: &Keys) -> Properties {
         .into()
 }
 
-/// Returns the TLS properties, or `None` without TLS. A certificate file turns TLS on.
+/// Returns the TLS properties, or `None` without TLS. A certificate file turns TLS on. `prefix` is `tls.` for the
+/// brokers or `admin.tls.` for the admin API. `insecure_skip_verify` is refused.
 fn tls(keys: &Keys, prefix: &str) -> Result<Option<Properties>, String> {
     let of = |name: &str| said(keys, &format!("{prefix}{name}"));
     let is_true = |name: &str| match of(name).map(str::to_lowercase).as_deref() {
@@ -112,8 +119,9 @@ fn tls(keys: &Keys, prefix: &str) -> Result<Option<Properties>, String> {
     Ok(is_wanted.then_some(secured))
 }
 
-/// TLS properties of a client on the same machine, from the listener's own keys. The client trusts exactly the listener's certificate, whatever its
-/// host name. It uses the key only if the listener asks for client certificates, because the caller may not be allowed to read the key file.
+/// TLS properties of a client on the same machine, from the listener's own keys. The client trusts exactly the
+/// listener's certificate, whatever its host name. It uses the key only if the listener asks for client certificates,
+/// because the caller may not be allowed to read the key file.
 fn of_this_node(keys: &Properties) -> Properties {
     let mut own = if keys.contains_key("ssl.client.auth") {
         keys.clone()

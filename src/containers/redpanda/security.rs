@@ -1,6 +1,7 @@
 //! Converts Redpanda's settings for authentication and authorization.
 //!
-//! If clients must log in, the node gets an additional listener. The node itself uses it, and so does the admin API, which creates the users.
+//! If clients must log in, the node gets an additional listener. The node itself uses it, and so does the admin API,
+//! which creates the users.
 
 use crate::containers::jaas;
 use crate::containers::redpanda::Listener;
@@ -12,22 +13,28 @@ use ottla_base::config::listener::{listener_key, mechanism_key};
 const NODE: &str = "NODE";
 /// Address that Redpanda's nodes use among themselves.
 const ADDRESS: &str = "127.0.0.1:33145";
+/// The mechanisms that clients can log in with. The first one is the default.
 const MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
 const JAAS: &str = "sasl.jaas.config";
 
-/// Who must log in, and who may do what.
+/// Redpanda's settings for logins, ACLs and TLS.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Security {
     /// Whether clients must log in, unless a listener has its own setting.
     logins: bool,
     /// Whether ACLs are enforced.
     rights: bool,
+    /// Names of the users that ACLs do not apply to, without the prefix `User:`.
     superusers: Vec<String>,
+    /// One entry for each listener that uses TLS.
     certificates: Vec<Certificates>,
+    /// Whether callers of the admin API must log in (`admin_api_require_auth`).
     pub guards_administration: bool,
 }
 
 impl Security {
+    /// Reads the settings from `--set` options or else from the file. ACLs are enforced whenever logins are required,
+    /// unless `kafka_enable_authorization` says otherwise.
     pub fn new(options: &[(String, String)], file: &str) -> Security {
         let is_true = |name: &str| setting(options, file, name).map(|values| values == ["true"]);
         let logins = is_true("enable_sasl").unwrap_or(false);
@@ -40,7 +47,8 @@ impl Security {
         }
     }
 
-    /// Puts the node's own listener before the others, if it needs one.
+    /// Puts the node's own listener before the others, if it needs one. It does if any listener requires a login or
+    /// TLS, if ACLs are enforced, or if the admin API is guarded.
     pub fn with_own(&self, mut listeners: Vec<Listener>) -> Vec<Listener> {
         let is_guarded = self.rights || self.guards_administration;
         let is_closed = |listener: &Listener| self.has_logins(listener) || self.certificates(listener).is_some();
@@ -55,6 +63,7 @@ impl Security {
         listeners
     }
 
+    /// Whether a listener requires SASL. Its own `authentication_method` wins over `enable_sasl`.
     fn has_logins(&self, listener: &Listener) -> bool {
         let method = listener.method.as_deref();
         method.map_or(self.logins, |method| method == "sasl")
@@ -65,6 +74,7 @@ impl Security {
         all.find(|certificates| certificates.name == listener.name)
     }
 
+    /// Returns the value of `listener.security.protocol.map`.
     pub fn protocols(&self, listeners: &[Listener]) -> String {
         let entry = |listener: &Listener| {
             let protocol = match (self.has_logins(listener), self.certificates(listener)) {
@@ -78,6 +88,8 @@ impl Security {
         listeners.iter().map(entry).collect::<Vec<_>>().join(",")
     }
 
+    /// Returns the keys for SASL, TLS and ACLs. `listeners` must come from `with_own`; without the node's own listener
+    /// there is nothing to secure. The node logs in to itself with PLAIN and `password`, and is a superuser.
     pub fn keys(&self, listeners: &[Listener], password: &str) -> Properties {
         let mut keys = Properties::new();
         let mut set = |key: &str, value: String| keys.insert(key.to_owned(), value);
@@ -117,7 +129,8 @@ pub fn own_login(given: &Properties) -> Option<&String> {
     given.get(&mechanism_key(NODE, "PLAIN", JAAS))
 }
 
-/// Splits `NAME:PASSWORD` or `NAME:PASSWORD:MECHANISM` into its parts.
+/// Splits `NAME:PASSWORD` or `NAME:PASSWORD:MECHANISM` into its parts. The password may contain colons, so the last
+/// part counts as the mechanism only if it is a known one.
 pub fn first_user(text: &str) -> Option<[&str; 3]> {
     let (name, rest) = text.split_once(':')?;
     let named = rest
@@ -127,7 +140,8 @@ pub fn first_user(text: &str) -> Option<[&str; 3]> {
     Some([name, password, mechanism])
 }
 
-/// Returns the values of one of Redpanda's own settings, from an option or else from the file. An empty list is written as `[]`.
+/// Returns the values of one of Redpanda's own settings, from an option or else from the file. An empty list is written
+/// as `[]`.
 fn setting(options: &[(String, String)], file: &str, name: &str) -> Option<Vec<String>> {
     let set = options.iter().rev().filter(|(option, _)| option == "--set");
     let mut set = set.filter_map(|(_, setting)| setting.split_once('='));
@@ -140,6 +154,7 @@ fn setting(options: &[(String, String)], file: &str, name: &str) -> Option<Vec<S
         .map(|line| line.split(" #").next().unwrap_or_default().trim());
     let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let first = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    // A list is either on the line of its key, in brackets, or on the following lines, each with a dash.
     let following = lines.map_while(|line| line.strip_prefix("- "));
     Some(match values(first) {
         first if first.is_empty() => following.flat_map(values).collect(),
