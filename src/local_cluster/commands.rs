@@ -16,20 +16,26 @@ quit         stop all cleanly";
 /// A line that the user typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
+    /// A command for the node with this id.
     To(NodeId, Act),
     Status,
     Help,
     Quit,
 }
 
-/// What to do with one node.
+/// An action on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
+    /// Send SIGKILL, so that the node stops without a clean shutdown.
     Kill,
+    /// Stop the node cleanly if it still runs, and start it again.
     Restart,
+    /// Send SIGSTOP. The node's connections stay open, but it does not answer.
     Pause,
     Resume,
+    /// Hold back all traffic between this node and the others. Clients still reach it.
     Isolate,
+    /// End the isolation, and deliver what was held back.
     Heal,
 }
 

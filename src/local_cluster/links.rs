@@ -1,6 +1,11 @@
-//! The network between the nodes of a test cluster. All traffic passes through here, and is held back while a node is isolated.
+//! The network between the nodes of a test cluster. All traffic passes through here, and is held back while a node is
+//! isolated.
 //!
-//! Connections stay open, as with an unplugged cable: nothing arrives, and what was on its way is delivered after the repair.
+//! Connections stay open, as with an unplugged cable: nothing arrives, and what was on its way is delivered after the
+//! repair.
+//!
+//! Each node advertises the port of a proxy (`Door`) to the other nodes. The proxy knows the node behind it, and learns
+//! the calling node from the client id in the first request. Clients connect to the brokers directly.
 
 use ottla_base::system;
 use ottla_base::system::{SocketOptions, TcpListener, TcpStream};
@@ -26,10 +31,10 @@ const PIECE: usize = 64 << 10;
 /// Pause after a failed `accept`, for example when no file descriptor is free.
 const AFTER_A_FAILURE: Duration = Duration::from_millis(100);
 
-/// The address at which a node listens at the moment.
+/// The address at which a node listens at the moment. The proxy forwards new connections to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeAddress {
-    /// The process has started and will soon report its port.
+    /// The process has started and will soon report its port. New connections wait for that.
     Coming,
     Port(u16),
     /// The process does not run: connections are refused.
@@ -44,11 +49,15 @@ pub struct Links {
 
 /// A proxy in front of a node. Its port stays the same, even if the node listens on another port after a restart.
 pub struct Door {
+    /// The port that the node advertises to the other nodes.
     pub port: u16,
+    /// Where the proxy forwards to. `Node` updates it whenever the process starts or is killed.
     pub place: Arc<watch::Sender<NodeAddress>>,
 }
 
 impl Links {
+    /// Opens the proxy of a node on a free port. It accepts connections in a task of its own, for as long as the
+    /// runtime lives.
     pub fn door_of(&self, node: NodeId) -> io::Result<Door> {
         let options = SocketOptions {
             backlog: 128,
@@ -67,10 +76,12 @@ impl Links {
         Ok(Door { port, place })
     }
 
+    /// Holds back all traffic from and to a node, also on connections that are already open.
     pub fn isolate(&self, node: NodeId) {
         self.isolated.send_if_modified(|isolated| isolated.insert(node));
     }
 
+    /// Ends the isolation of a node. Data that was held back is delivered now, unless its connection has timed out.
     pub fn heal(&self, node: NodeId) {
         self.isolated.send_if_modified(|isolated| isolated.remove(&node));
     }
@@ -80,6 +91,7 @@ impl Links {
     }
 }
 
+/// Accepts the connections to one proxy, and forwards each in a task of its own.
 async fn serve(socket: TcpListener, way: Way) {
     loop {
         match socket.accept().await {
@@ -109,6 +121,7 @@ impl Way {
         }
     }
 
+    /// Connects to the node behind the proxy. If its process is starting, waits until it has reported its port.
     async fn connect(&mut self) -> io::Result<TcpStream> {
         let place = self.place.wait_for(|place| *place != NodeAddress::Coming).await;
         let place = place.map(|place| *place);
@@ -119,11 +132,13 @@ impl Way {
     }
 }
 
+/// Forwards one connection in both directions, until either side closes it. `near` is the caller's side.
 async fn carry(mut near: TcpStream, mut way: Way) -> io::Result<()> {
     let greeting = read_greeting(&mut near).await?;
     let from = node_of(&greeting);
     way.open(from).await?;
     let mut far = way.connect().await?;
+    // The bytes that were read to identify the caller belong to its first request.
     far.write_all(&greeting).await?;
     let ((near_in, near_out), (far_in, far_out)) = (split(near), split(far));
     tokio::select! {
@@ -132,6 +147,7 @@ async fn carry(mut near: TcpStream, mut way: Way) -> io::Result<()> {
     }
 }
 
+/// Copies one direction of a connection. Each piece waits while one of the two nodes is isolated.
 async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

@@ -1,7 +1,12 @@
-//! `ottla cluster`: runs a controller and some brokers on this machine, to see how clients react when one of them fails.
+//! `ottla cluster`: runs a controller and some brokers on this machine, to see how clients react when one of them
+//! fails.
 //!
-//! Each node is a process that runs this same program, so `kill` causes a real crash. Simulated hosts (`system/simulated`) would
-//! need only one process, but they have their own clock and network, which real clients cannot reach.
+//! Each node is a process that runs this same program, so `kill` causes a real crash. Simulated hosts
+//! (`system/simulated`) would need only one process, but they have their own clock and network, which real clients
+//! cannot reach.
+//!
+//! This file prepares the cluster and carries out the user's commands (`commands.rs`). `node.rs` runs one process, and
+//! `links.rs` is the network between the nodes, which can be cut.
 
 mod commands;
 mod links;
@@ -35,8 +40,10 @@ const PATIENCE_WITH_ONE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Wishes {
     pub brokers: u16,
-    /// Port of the first broker; the next brokers use the ports after it. With 0, the operating system chooses all ports.
+    /// Port of the first broker; the next brokers use the ports after it. With 0, the operating system chooses all
+    /// ports.
     pub port: u16,
+    /// Gets a log dir and a log file for each node. A later run with the same folder continues with the same data.
     pub folder: PathBuf,
     /// Configuration for every node; it wins over the cluster's own settings.
     pub overrides: Vec<(String, String)>,
@@ -49,6 +56,7 @@ pub fn run(wishes: Wishes) -> Result<(), String> {
     let ended = runtime.block_on(async {
         let mut stop = Box::pin(system::asked_to_stop()?);
         let mut cluster = Cluster::prepare(wishes).await?;
+        // The nodes are stopped in every case: after `quit`, after a signal, and if one of them did not start.
         let ended = tokio::select! {
             ended = cluster.serve() => ended,
             () = &mut stop => Ok(()),
@@ -67,7 +75,8 @@ struct Cluster {
     links: Links,
 }
 
-/// Configuration that all nodes share.
+/// Configuration that all nodes share. Topics get three replicas, or as many as there are brokers, and one replica may
+/// be out of sync unless it is the only one.
 fn common(brokers: u16, controller_port: u16) -> Properties {
     let replicas = brokers.min(3).to_string();
     let in_sync = brokers.min(3).saturating_sub(1).max(1).to_string();
@@ -100,6 +109,7 @@ impl Cluster {
                 .door_of(id)
                 .map_err(|error| format!("no port for node {id}: {error}"))
         };
+        // The controller's proxy comes first, because its port is part of every node's configuration.
         let controller = door(CONTROLLER)?;
         let common = common(wishes.brokers, controller.port);
         let node = |id, port, door, name: &str| {
@@ -119,6 +129,7 @@ impl Cluster {
         Ok(Cluster { nodes, links })
     }
 
+    /// Starts all nodes, waits until each of them serves, and prints the bootstrap addresses.
     async fn start(&mut self) -> Result<(), String> {
         let mut starting = Tasks::new();
         for (place, node) in self.nodes.iter_mut().enumerate() {
@@ -133,6 +144,8 @@ impl Cluster {
                 continue;
             };
             let port = serves.map_err(|why| format!("{} does not start: {why}", node.name()))?;
+            // Keep the port that the broker really got, so that it has the same one after a restart, even with
+            // `--port 0`.
             node.port = node.port.map(|_| port);
         }
         let brokers = self.nodes.iter().filter_map(|node| Some((node, node.port?)));
@@ -147,7 +160,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs until the command `quit`.
+    /// Starts the nodes and carries out commands, until `quit` or until the input of a terminal ends.
     async fn serve(&mut self) -> Result<(), String> {
         self.start().await?;
         let mut lines = input()?;
@@ -183,6 +196,7 @@ impl Cluster {
         states.collect::<Vec<_>>().join("; ")
     }
 
+    /// Carries out a command for one node, and tells the user the result.
     async fn act(&mut self, id: NodeId, act: Act) {
         let brokers = self.nodes.len() - 1;
         let Some(node) = self.nodes.iter_mut().find(|node| node.id == id) else {
@@ -214,6 +228,7 @@ impl Cluster {
 
     /// Stops the brokers first, because they tell the controller that they leave.
     async fn stop(&mut self) {
+        // An isolated broker could not reach the controller to shut down cleanly.
         self.nodes.iter().for_each(|node| self.links.heal(node.id));
         let Some((controller, brokers)) = self.nodes.split_last_mut() else {
             return;
@@ -232,8 +247,8 @@ async fn stop(nodes: &mut [Node], patience: Duration) {
     }
 }
 
-/// Stops a node, starts it again and announces when it serves. That last wait runs in the background: a broker may wait for a dead
-/// controller, which the user can only restart if commands still work.
+/// Stops a node, starts it again and announces when it serves. That last wait runs in the background: a broker may wait
+/// for a dead controller, which the user can only restart if commands still work.
 async fn restart(node: &mut Node) {
     let name = node.name();
     stop(std::slice::from_mut(node), PATIENCE_WITH_ONE).await;
@@ -248,7 +263,8 @@ async fn restart(node: &mut Node) {
     }
 }
 
-/// Reads standard input line by line.
+/// Reads standard input line by line. A thread does the reading, because it blocks. The channel closes when the input
+/// ends.
 fn input() -> Result<mpsc::Receiver<String>, String> {
     let (lines, heard) = mpsc::channel(16);
     let read = move || {
@@ -270,6 +286,7 @@ fn input() -> Result<mpsc::Receiver<String>, String> {
 
 /// Formats all nodes in parallel, because each waits for the disk.
 async fn format_all(folder: &Path, nodes: &[Node]) -> Result<(), String> {
+    // If the folder was used before, keep its cluster id, so that brokers that are added now join the same cluster.
     let known = folders::look([folder.join("controller").display().to_string()].iter());
     let known = known.formatted.into_values().next();
     let cluster_id = known.map_or_else(

@@ -23,17 +23,20 @@ pub struct Node {
     pub id: NodeId,
     /// Port for clients; `None` for the controller. With 0, the operating system chooses.
     pub port: Option<u16>,
-    /// Additional configuration from the command line.
+    /// The log dir, the settings that all nodes share, and the user's overrides. They win over the node's own settings.
     given: Properties,
     /// File that receives the node's warnings and errors.
     log: PathBuf,
+    /// The proxy through which the other nodes reach this one.
     door: Door,
+    /// `None` before the start and after `kill`. A process that has ended by itself stays here; see `runs`.
     process: Option<Child>,
     is_paused: bool,
 }
 
 /// A process that has started but does not serve yet.
 pub struct Starting {
+    /// The standard output of the process, where it reports its ports.
     says: BufReader<ChildStdout>,
     log: PathBuf,
     /// Length of the log file before this process started. Only what follows can explain a failed start.
@@ -54,6 +57,7 @@ impl Node {
         }
     }
 
+    /// The node's name at the start of a sentence for the user.
     pub fn name(&self) -> String {
         match self.port {
             Some(_) => format!("Broker {}", self.id),
@@ -87,6 +91,8 @@ impl Node {
         own.chain(self.given.clone()).collect()
     }
 
+    /// Starts the process, and passes all settings as `--override`. The caller must await `Starting::serves`, because
+    /// the proxy learns the node's port only there.
     pub fn start(&mut self) -> io::Result<Starting> {
         let mut command = std::process::Command::new(std::env::current_exe()?);
         for (key, value) in self.settings() {
@@ -115,6 +121,7 @@ impl Node {
         })
     }
 
+    /// Whether the process exists and has not ended. A paused process runs, too.
     pub fn runs(&mut self) -> bool {
         let process = self.process.as_mut();
         process.is_some_and(|process| matches!(process.try_wait(), Ok(None)))
@@ -124,6 +131,7 @@ impl Node {
         self.is_paused
     }
 
+    /// Sends SIGKILL and waits until the process is gone. Does nothing if there is no process.
     pub async fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             self.door.place.send_replace(NodeAddress::Nowhere);
@@ -132,6 +140,7 @@ impl Node {
         }
     }
 
+    /// Sends SIGTERM without waiting. A paused node is resumed, because it could not handle the signal otherwise.
     pub fn ask_to_stop(&mut self) {
         self.signal(Signal::TERM);
         self.pause(false);
@@ -146,11 +155,12 @@ impl Node {
         self.kill().await;
     }
 
+    /// Stops the process with SIGSTOP, or with `false` continues it with SIGCONT.
     pub fn pause(&mut self, pauses: bool) {
         let process = self.signal(if pauses { Signal::STOP } else { Signal::CONT });
         self.is_paused = pauses;
-        // Wait until all threads have stopped. If this program dies, the kernel wakes only those nodes that have already stopped; a node that
-        // stops later would never run again, and never end.
+        // Wait until all threads have stopped. If this program dies, the kernel wakes only those nodes that have
+        // already stopped; a node that stops later would never run again, and never end.
         if let Some(process) = process.filter(|_| pauses) {
             let stopped_or_ended = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
             let _ = waitid(WaitId::Pid(process), stopped_or_ended);
@@ -173,6 +183,7 @@ impl Starting {
         let mut line = String::new();
         while self.says.read_line(&mut line).await.is_ok_and(|read| read > 0) {
             let ports = ports_in(&line);
+            // The first listener is for clients, the last for the other nodes. The controller has only one.
             if let (Some(first), Some(last)) = (ports.first(), ports.last()) {
                 self.place.send_replace(NodeAddress::Port(*last));
                 let first = *first;
@@ -182,6 +193,7 @@ impl Starting {
             }
             line.clear();
         }
+        // The output has ended, so the process has, too. The last line of its log tells why.
         let said = std::fs::read(&self.log).unwrap_or_default();
         let said = String::from_utf8_lossy(said.get(self.said_before..).unwrap_or_default());
         let reason = said.lines().last().unwrap_or("it ended without a word");
