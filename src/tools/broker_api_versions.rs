@@ -1,4 +1,8 @@
-//! `kafka-broker-api-versions`: lists the APIs that each broker supports, and the version that Kafka's own client would use.
+//! `kafka-broker-api-versions`: lists the APIs that each broker supports, and the version that Kafka's own client would
+//! use.
+//!
+//! The latter comes from the table in `apis.txt`, not from this program's client, so that the output equals that of
+//! Kafka's tool.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -7,7 +11,8 @@ use ottla_remote::client::Client;
 use ottla_schema::api_versions_response::ApiVersion;
 use std::collections::BTreeMap;
 
-/// The APIs of Kafka's own client: key, name, first and last version. A minus before the key marks APIs between brokers.
+/// The APIs of Kafka's own client: key, name, first and last version. A minus before the key marks APIs between
+/// brokers.
 const KNOWN: &str = include_str!("apis.txt");
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
@@ -27,6 +32,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Returns the list of APIs for one broker. If the broker cannot be asked, returns the error, so that the other brokers
+/// are still listed.
 async fn told(client: &mut Client, broker: i32) -> String {
     match client.served(broker).await {
         Err(failure) => format!("ERROR: {failure}"),
@@ -40,6 +47,7 @@ async fn told(client: &mut Client, broker: i32) -> String {
 /// Returns one line per API, ordered by key. Includes client APIs that the broker does not support.
 fn lines(served: &[ApiVersion]) -> BTreeMap<i16, String> {
     let mut lines = BTreeMap::new();
+    // Begin with every API as UNKNOWN. The second loop replaces the lines of those that have a name.
     for api in served {
         let versions = match (api.min_version, api.max_version) {
             (first, last) if first == last => first.to_string(),
@@ -67,8 +75,10 @@ fn lines(served: &[ApiVersion]) -> BTreeMap<i16, String> {
 struct KnownApi {
     key: i16,
     name: &'static str,
+    /// The oldest and, in `last`, the newest version that Kafka's client can send.
     first: i16,
     last: i16,
+    /// Whether the API is listed as UNSUPPORTED if a broker lacks it. APIs between brokers are just left out.
     for_clients: bool,
 }
 
@@ -85,6 +95,7 @@ impl KnownApi {
         })
     }
 
+    /// Describes the highest version that both sides know, or why there is none.
     fn usable(&self, served: &ApiVersion) -> String {
         if self.last < served.min_version {
             "unusable: node too new".to_owned()

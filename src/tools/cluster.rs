@@ -55,6 +55,7 @@ async fn id(client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Removes the registration of a broker. If the cluster does not support the request, says so and still succeeds.
 async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), Failure> {
     let request = UnregisterBrokerRequest { broker_id };
     let answer = client.ask("unregisterBroker", To::Anyone, &request).await;
@@ -71,6 +72,7 @@ async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), Failure> 
     Ok(())
 }
 
+/// Prints a table of the brokers, or with `controllers` of the controllers. `fenced` includes fenced brokers.
 async fn endpoints(client: &mut Client, controllers: bool, fenced: bool) -> Result<(), Failure> {
     let cluster = client.cluster(fenced).await?;
     let nodes = cluster.brokers.iter();

@@ -1,6 +1,13 @@
 //! Parses command lines of Kafka's tools that have commands, like `kafka-cluster unregister --id 1`.
 //!
-//! As in `options.rs`, the help text is the declaration. The help file of a tool contains its own help, then that of each command.
+//! As in `options.rs`, the help text is the declaration. The help file of a tool contains its own help, then that of
+//! each command.
+//!
+//! Kafka parses these command lines with the library argparse4j, whose behaviour and messages are matched here:
+//! commands and options may be abbreviated, and an unknown name gets suggestions. A `Parser` holds what one help text
+//! declares, and a `Reading` goes through the words with it.
+//!
+//! Unlike in `options.rs`, names keep their dashes: `arguments.text("--id")`.
 
 use crate::tools::ended::Ended;
 use crate::tools::{justified, similar};
@@ -12,7 +19,8 @@ const NEXT: &str = "\n\nusage: ";
 pub struct Arguments {
     /// Name of the command; empty if the tool has no commands.
     pub command: &'static str,
-    /// Options and values in the order of the command line, under the option's first name. Options without a value have an empty one.
+    /// Options and values in the order of the command line, under the option's first name. Options without a value have
+    /// an empty one.
     given: Vec<(&'static str, String)>,
 }
 
@@ -21,6 +29,7 @@ pub struct Arguments {
 pub enum Wrong {
     /// The user asked for help.
     Help(&'static str),
+    /// The user asked for the version.
     Version,
     Mistake(Mistake),
 }
@@ -28,8 +37,10 @@ pub enum Wrong {
 /// A mistake in the command line, and what the user is told about it.
 #[derive(Debug)]
 pub struct Mistake {
+    /// The first paragraph of the help, which is printed before the message.
     usage: String,
     tool: &'static str,
+    /// The mistake alone, for tools that print it without the usage text.
     pub message: String,
     /// Options or commands with a similar name, as suggestions.
     similar: Vec<&'static str>,
@@ -46,7 +57,9 @@ struct Parser {
 
 /// An option, as the help text declares it.
 struct Declared {
+    /// All names of the option, with their dashes. Its values are stored under the first one.
     names: Vec<&'static str>,
+    /// Whether the option takes a value.
     valued: bool,
     /// Whether it takes all words up to the next option as its values.
     many: bool,
@@ -56,7 +69,9 @@ struct Declared {
 }
 
 impl Arguments {
-    /// `numbers` contains the options with numeric values, and the Java type that an error message names.
+    /// Parses the command line of a tool with commands: its own options, the command, then the command's options.
+    /// `numbers` lists the options with numeric values, each with its Java type, which decides the allowed range and
+    /// appears in the error message.
     pub fn parse(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, Wrong> {
         let mut helps = helps(help);
         let main = Parser::new(helps.next().unwrap_or_default(), None);
@@ -67,6 +82,7 @@ impl Arguments {
             return Err(mistake("too few arguments".to_owned()));
         };
         let known = &main.commands;
+        // A command may be shortened to any prefix that no other command has.
         let meant: Vec<usize> = match known.iter().position(|command| command == word) {
             Some(exact) => vec![exact],
             None => (0..known.len())
@@ -85,6 +101,7 @@ impl Arguments {
                 )));
             }
         };
+        // The help file has the commands' texts in the order in which the tool's own help lists the commands.
         let own = helps.nth(meant[0]).unwrap_or_default();
         let parser = Parser::new(own, Some(command));
         reading.finish(&parser, command)
@@ -118,6 +135,7 @@ impl Arguments {
         self.texts(name).last().copied()
     }
 
+    /// Returns all values of an option, in the order of the command line.
     pub fn texts(&self, name: &str) -> Vec<&str> {
         let given = self.given.iter().filter(|(given, _)| *given == name);
         given.map(|(_, value)| value.as_str()).collect()
@@ -129,6 +147,7 @@ impl Arguments {
     }
 }
 
+/// Returns the name of the tool, which is the word after `usage:`.
 fn tool_of(help: &'static str) -> &'static str {
     help.split([' ', '\n']).nth(1).unwrap_or_default()
 }
@@ -148,7 +167,7 @@ struct Reading<'a> {
     numbers: &'a [(&'a str, &'a str)],
     rest: std::slice::Iter<'a, String>,
     given: Vec<(&'static str, String)>,
-    /// A missing option. It is reported only if there is no other mistake.
+    /// The error for a missing required option. It is reported only if there is no other mistake.
     late: Option<Mistake>,
 }
 
@@ -189,12 +208,15 @@ impl<'a> Reading<'a> {
             }
         };
         let used = |name: &str| self.given.iter().skip(from).any(|(given, _)| *given == name);
+        // If the command is missing, the error is "too few arguments", and missing options are not looked for.
         if (word.is_some() || parser.commands.is_empty()) && self.late.is_none() {
             self.late = parser.missing(&used).map(|message| parser.mistake(self.tool, message));
         }
         Ok(word)
     }
 
+    /// Reads one option with its values. `from` is the index in `given` at which the options of this parser begin; only
+    /// those can exclude each other.
     fn option(&mut self, parser: &Parser, word: &'a str, from: usize) -> Result<(), Wrong> {
         let mistake = |message| Wrong::Mistake(parser.mistake(self.tool, message));
         let (name, mut value) = match word.split_once('=') {
@@ -218,6 +240,7 @@ impl<'a> Reading<'a> {
             "-v" => return Err(Wrong::Version),
             _ => {}
         }
+        // Refuse the option if an alternative to it was given before.
         let used = self.given.iter().skip(from).map(|(given, _)| *given);
         if let Some(other) = used
             .filter(|other| *other != name)
@@ -275,6 +298,7 @@ fn is_option(word: &str) -> bool {
 }
 
 impl Parser {
+    /// Reads the declarations in a help text. `command` is `None` for the tool's own help.
     fn new(help: &'static str, command: Option<&str>) -> Parser {
         let usage = usage(help);
         // The usage line shows the options of the tool itself before the command.
@@ -284,6 +308,7 @@ impl Parser {
         };
         let alternatives = alternatives(own);
         let lines = help.lines().filter(|line| line.starts_with("  -"));
+        // A title looks like `--id ID, -i ID`. A word after a name stands for the value.
         let options = lines.map(|line| {
             // The description of an option follows after two blanks, or on the next line.
             let title = line.trim_start().split("  ").next().unwrap_or_default();
@@ -299,6 +324,7 @@ impl Parser {
             }
         });
         let options: Vec<Declared> = options.collect();
+        // Commands are indented by exactly four blanks.
         let commands = help
             .lines()
             .filter_map(|line| line.strip_prefix("    ").filter(|line| !line.starts_with(' ')));
@@ -322,6 +348,7 @@ impl Parser {
         }
     }
 
+    /// Returns the mistake for a word that is no command, with all commands and the most similar ones.
     fn unknown_command(&self, tool: &'static str, word: &str) -> Wrong {
         let choices: Vec<String> = self.commands.iter().map(|command| format!("'{command}'")).collect();
         let message = format!("invalid choice: '{word}' (choose from {})", choices.join(", "));
@@ -332,6 +359,8 @@ impl Parser {
         })
     }
 
+    /// Returns the mistake for an unknown option. Names are compared without their dashes, and single letters neither
+    /// get nor are suggestions.
     fn unknown_option(&self, tool: &'static str, word: &str) -> Wrong {
         let names = self.options.iter().flat_map(|option| option.names.iter().copied());
         let bodies = names.map(|name| (name, name.trim_start_matches('-')));
@@ -347,7 +376,7 @@ impl Parser {
         })
     }
 
-    /// Finds an option by any of its names, or by the beginning of one.
+    /// Finds an option by any of its names, or by the beginning of one. Fails if several names begin like that.
     fn find(&self, name: &str) -> Result<Option<&Declared>, String> {
         if let Some(exact) = self.options.iter().find(|option| option.names.contains(&name)) {
             return Ok(Some(exact));
@@ -368,12 +397,14 @@ impl Parser {
         }
     }
 
+    /// Whether two options, given by their first names, are alternatives that cannot be combined.
     fn excludes(&self, one: &str, other: &str) -> bool {
         self.alternatives
             .iter()
             .any(|(names, _)| names.contains(&one) && names.contains(&other))
     }
 
+    /// Returns the message for a required option, or a required group of options, that is not given.
     fn missing(&self, used: &dyn Fn(&str) -> bool) -> Option<String> {
         let required = self
             .options
@@ -382,7 +413,8 @@ impl Parser {
         // Kafka's tools report the missing option that was declared last, and declare grouped options first.
         let (grouped, others): (Vec<_>, Vec<_>) = required.partition(|option| option.grouped);
         if let Some(option) = others.last().or(grouped.last()) {
-            // If the help says `REQUIRED:`, the tool requires the group, not the option, and words the error differently.
+            // If the help says `REQUIRED:`, the tool requires the group, not the option, and words the error
+            // differently.
             if option.grouped && self.help.contains("REQUIRED:") {
                 return Some(format!("one of the arguments {} is required", option.names.join("/")));
             }
@@ -404,7 +436,8 @@ fn usage(help: &str) -> String {
     format!("{} ", words.join(" "))
 }
 
-/// Finds groups of options that exclude each other, like `[--a A | --b B]`. Round brackets mean that one of them is required.
+/// Finds groups of options that exclude each other, like `[--a A | --b B]`. Round brackets mean that one of them is
+/// required.
 fn alternatives(usage: &str) -> Vec<(Vec<String>, bool)> {
     let groups = usage.split_inclusive([']', ')']).filter_map(|part| {
         let (at, bracket) = part.char_indices().rfind(|(_, letter)| "[(".contains(*letter))?;
@@ -436,6 +469,7 @@ fn is_required(usage: &str, name: &str) -> bool {
     };
     let before = usage.get(..at).unwrap_or_default();
     let count = |letters: [char; 2]| before.matches(letters).count();
+    // The option is outside of all brackets if each one before it is closed.
     count(['[', '(']) == count([']', ')'])
 }
 

@@ -1,4 +1,7 @@
 //! `kafka-consumer-perf-test`: measures how fast a consumer reads from a cluster.
+//!
+//! The output is CSV: one line at the end, or one per interval with `--show-detailed-stats`. Rates are given twice: for
+//! the whole time, and for the time without rebalances (the `fetch.` columns).
 
 use crate::tools::ended::Ended;
 use crate::tools::numbers::{fixed, megabytes};
@@ -65,6 +68,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Builds the consumer's settings. The group id, `auto.offset.reset` and the fetch size always come from the options or
+/// their defaults, even if a property sets them.
 fn settings(options: &Options) -> Result<Settings, Ended> {
     let file = if options.has("consumer.config") {
         "consumer.config"
@@ -101,6 +106,7 @@ fn settings(options: &Options) -> Result<Settings, Ended> {
 #[derive(Clone, Copy, Default)]
 struct Read {
     records: u64,
+    /// Keys and values only, without headers and the overhead of batches.
     bytes: u64,
 }
 
@@ -111,17 +117,21 @@ struct Test<'o> {
     is_detailed: bool,
     began: Timestamp,
     read: Read,
-    /// When the consumer last lost its partitions. The next two fields add up the milliseconds until it got new ones: in total, and since
-    /// the last report.
+    /// When the consumer last lost its partitions, or when the test began.
     without: Timestamp,
+    /// Milliseconds that the consumer has spent waiting for partitions.
     joining: i64,
+    /// The part of `joining` since the last report.
     joining_lately: i64,
+    /// When the last report was due.
     reported: Timestamp,
-    /// What had been read at the time of the last report.
+    /// The totals at the time of the last report.
     read_then: Read,
 }
 
 impl<'o> Test<'o> {
+    /// Starts the clock. Fails if the date format is not supported, so that this is noticed before the test and not
+    /// after it.
     fn new(pattern: &'o str, is_detailed: bool) -> Result<Test<'o>, Ended> {
         let now = system::date();
         date::format(now, pattern).ok_or_else(|| Ended::failed(format!("Illegal pattern character in {pattern}")))?;
@@ -138,6 +148,7 @@ impl<'o> Test<'o> {
         })
     }
 
+    /// Reads until there are enough records, or until none has arrived for `--timeout` milliseconds.
     async fn consume(&mut self, consumer: &mut Consumer, options: &Options) -> Result<(), Ended> {
         let wanted = match options.parsed("messages")? {
             None => options.parsed("num-records")?,
@@ -150,6 +161,7 @@ impl<'o> Test<'o> {
         if interval <= 0 {
             return Err(Ended::failed("Reporting interval must be greater than 0."));
         }
+        // When the last record arrived. The timeout counts from there, not from the start of the test.
         let mut consumed = system::date();
         while self.read.records < wanted && system::date() - consumed <= patience {
             let seen = self.poll(consumer).await?;
@@ -169,6 +181,7 @@ impl<'o> Test<'o> {
         Ok(())
     }
 
+    /// Polls once, and adds the records and the time of rebalances to the totals. Returns the number of records.
     async fn poll(&mut self, consumer: &mut Consumer) -> Result<usize, Failure> {
         let read = &mut self.read;
         let mut count = |arrived: &Arrived<'_>| {
@@ -190,6 +203,7 @@ impl<'o> Test<'o> {
         Ok(seen)
     }
 
+    /// Ends a reporting interval. Its line is printed only with `--show-detailed-stats`.
     fn report(&mut self, now: Timestamp) {
         if self.is_detailed {
             let (read, then) = (self.read, self.read_then);
@@ -217,6 +231,7 @@ impl<'o> Test<'o> {
         self.read_then = self.read;
     }
 
+    /// Prints the one line of results for the whole test.
     fn print_all(&self) {
         let now = system::date();
         let fetching = now - self.began - self.joining;

@@ -1,4 +1,6 @@
 //! Formats dates like Java's `SimpleDateFormat`, in UTC.
+//!
+//! The supported letters are `y M d H h m s S a z`. Months are only shown as numbers.
 
 use ottla_base::calendar::{Date, DateTime};
 use ottla_base::types::Timestamp;
@@ -14,6 +16,7 @@ pub fn format(time: Timestamp, pattern: &str) -> Option<String> {
     let mut out = String::new();
     let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
+        // Text in single quotes is literal, and two single quotes stand for one.
         if letter == '\'' {
             let quoted: String = letters.by_ref().take_while(|letter| *letter != '\'').collect();
             out.push_str(if quoted.is_empty() { "'" } else { &quoted });
@@ -23,6 +26,7 @@ pub fn format(time: Timestamp, pattern: &str) -> Option<String> {
             out.push(letter);
             continue;
         }
+        // A repeated letter sets the minimum number of digits.
         let mut width = 1;
         while letters.next_if_eq(&letter).is_some() {
             width += 1;

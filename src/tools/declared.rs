@@ -1,4 +1,9 @@
 //! Prints records of Kafka's internal topics as JSON, using the declarations in `schema/messages/`.
+//!
+//! The generated Rust types do not know the names of their fields, so this file interprets the same declarations at run
+//! time. A declaration is a block of lines: a head with name, key and versions, then one row per field, like
+//! `name: []type? @1+ #0`. `[]` marks an array, `?` a nullable field, `@` the versions that have the field, and `#` its
+//! tag. The fields of a struct are indented below it.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -12,6 +17,7 @@ use std::ops::RangeInclusive;
 pub struct Declared {
     pub name: &'static str,
     versions: RangeInclusive<i16>,
+    /// The versions with compact lengths and tagged fields (KIP-482).
     flexible: RangeInclusive<i16>,
     /// Indentation and text of each row after the first.
     rows: Vec<(usize, &'static str)>,
@@ -23,8 +29,10 @@ struct Field {
     is_array: bool,
     /// Versions in which the field may be null.
     nullable: RangeInclusive<i16>,
+    /// The type without `[]` and `?`. The names of structs begin with a capital letter.
     base: &'static str,
     versions: RangeInclusive<i16>,
+    /// The tag of a tagged field; `None` for a field at a fixed position.
     tag: Option<u32>,
     /// Index of the row with the first field of its struct.
     inside: usize,
@@ -47,7 +55,8 @@ fn versions(text: &str) -> RangeInclusive<i16> {
 }
 
 impl Declared {
-    /// Finds the first message whose name and key pass the test.
+    /// Finds the first message whose name and key pass the test. `declarations` is the text of a file of declarations,
+    /// in which empty lines separate the messages. The key is the record type, if the message has one.
     pub fn find(declarations: &'static str, is_wanted: impl Fn(&str, Option<i16>) -> bool) -> Option<Declared> {
         for block in declarations.split("\n\n") {
             let mut rows = block.trim_matches('\n').lines();
@@ -75,6 +84,8 @@ impl Declared {
         self.versions.contains(&version)
     }
 
+    /// Decodes a message of this version. Tagged fields that are not in the bytes are left out, and unknown tags are
+    /// skipped.
     pub fn json(&self, bytes: Bytes, version: i16) -> Result<Json, DecodeError> {
         self.structure(&mut Reader::new(bytes), version, 0)
     }
@@ -83,9 +94,12 @@ impl Declared {
     fn structure(&self, reader: &mut Reader, version: i16, from: usize) -> Result<Json, DecodeError> {
         let depth = self.rows.get(from).map_or(0, |(depth, _)| *depth);
         let rows = self.rows.iter().enumerate().skip(from);
+        // The struct ends at the first row that is indented less. Rows that are indented more belong to nested structs.
         let rows = rows.take_while(|(_, (inner, _))| *inner >= depth);
         let rows = rows.filter(|(_, (inner, row))| *inner == depth && !row.starts_with("struct "));
         let fields: Vec<Field> = rows.filter_map(|(index, (_, row))| self.field(index, row)).collect();
+        // First come the fields at fixed positions, then the tagged ones. The JSON has all of them in the order of
+        // their declaration.
         let mut values: Vec<Option<Json>> = Vec::with_capacity(fields.len());
         for field in &fields {
             let is_here = field.tag.is_none() && field.versions.contains(&version);
@@ -111,6 +125,7 @@ impl Declared {
         Ok(Json::Object(named.collect()))
     }
 
+    /// Parses the row at `index`. Returns `None` if it does not declare a field.
     fn field(&self, index: usize, row: &'static str) -> Option<Field> {
         let row = row.split(" = ").next()?;
         let mut words = row.split(' ');
@@ -161,6 +176,7 @@ impl Declared {
         found.map_or(usize::MAX, |place| place + 1)
     }
 
+    /// Reads a whole field, which may be an array or null.
     fn value(&self, reader: &mut Reader, version: i16, field: &Field) -> Result<Json, DecodeError> {
         let flexible = self.flexible.contains(&version);
         if field.is_array {
@@ -172,7 +188,8 @@ impl Declared {
         }
         let is_structure = field.base.starts_with(|first: char| first.is_ascii_uppercase());
         if is_structure && field.nullable.contains(&version) {
-            // A marker before a nullable struct tells whether it is null: an unsigned varint in tagged fields, else an `int8`.
+            // A marker before a nullable struct tells whether it is null: an unsigned varint in tagged fields, else an
+            // `int8`.
             let is_null = match field.tag {
                 Some(_) => reader.uvarint()? == 0,
                 None => reader.i8()? < 0,
@@ -184,6 +201,7 @@ impl Declared {
         self.element(reader, version, field)
     }
 
+    /// Reads a single value of the field's base type. Bytes are shown in base64.
     fn element(&self, reader: &mut Reader, version: i16, field: &Field) -> Result<Json, DecodeError> {
         let flexible = self.flexible.contains(&version);
         Ok(match field.base {
@@ -208,6 +226,7 @@ impl Declared {
     }
 }
 
+/// Returns JSON's null, or an error if the field may not be null in this version.
 fn null(field: &Field, version: i16) -> Result<Json, DecodeError> {
     if field.nullable.contains(&version) {
         Ok(Json::Null)

@@ -1,4 +1,7 @@
 //! `kafka-delegation-tokens`: creates, renews, expires and describes delegation tokens.
+//!
+//! A delegation token (KIP-48) lets a client log in with SCRAM in the name of the token's owner. Its HMAC is the
+//! password, and also identifies the token in `--renew` and `--expire`.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -39,6 +42,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     }
 }
 
+/// Checks that there is exactly one action with its own options. `--command-config` is required, because brokers accept
+/// these requests only from clients that have logged in.
 fn check(options: &Options) -> Result<(), Ended> {
     if ACTIONS.into_iter().filter(|action| options.has(action)).count() != 1 {
         return Err(options.usage("Command must include exactly one action: --create, --renew, --expire or --describe"));
@@ -73,12 +78,14 @@ struct Row {
     id: String,
     hmac: Bytes,
     owner: String,
+    /// The principal that created the token. It differs from the owner if the token was made for another user.
     requester: String,
     renewers: Vec<String>,
     /// Issue date, expiry date and maximum date.
     times: [Timestamp; 3],
 }
 
+/// Formats a time to the minute, in UTC.
 fn minute(time: Timestamp) -> String {
     date::format(time, "yyyy-MM-dd'T'HH:mm").unwrap_or_default()
 }
@@ -130,6 +137,7 @@ fn refused(failure: Failure) -> Ended {
 
 async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let renewers = options.principals("renewer-principal")?;
+    // -1 asks for the broker's maximum lifetime.
     let max_lifetime_ms = options.parsed("max-life-time-period")?.unwrap_or(-1);
     say(format_args!(
         "Calling create token operation with renewers :{} , max-life-time-period :{max_lifetime_ms}",
@@ -172,6 +180,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Returns `--hmac` as the user gave it, in base64, and decoded.
 fn hmac(options: &Options) -> Result<(&str, Bytes), Ended> {
     let text = options.text("hmac")?.unwrap_or_default();
     let decoded = BASE64_STANDARD.decode(text);
@@ -179,6 +188,7 @@ fn hmac(options: &Options) -> Result<(&str, Bytes), Ended> {
     Ok((text, decoded.into()))
 }
 
+/// Extends the life of a token, and prints its new expiry date. A period of -1 asks for the broker's default.
 async fn renew(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let (text, hmac) = hmac(options)?;
     let renew_period_ms = options.parsed("renew-time-period")?.unwrap_or(-1);
@@ -193,6 +203,7 @@ async fn renew(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Moves the expiry date of a token to the given period from now. A negative period ends the token at once.
 async fn expire(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let (text, hmac) = hmac(options)?;
     let expiry_time_period_ms = options.parsed("expiry-time-period")?.unwrap_or(-1);
@@ -210,7 +221,8 @@ async fn expire(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
-/// Prints the tokens of the given owners. Without owners, the request contains an empty list and no token is found, as with Kafka's tool.
+/// Prints the tokens of the given owners. Without owners, the request contains an empty list and no token is found, as
+/// with Kafka's tool.
 async fn describe(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let owners = options.principals("owner-principal")?;
     if owners.is_empty() {

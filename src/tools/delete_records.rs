@@ -1,4 +1,7 @@
 //! `kafka-delete-records`: deletes all records before the given offsets.
+//!
+//! This moves the log start offset of each partition forward (KIP-107). The result is printed for each partition, and a
+//! failed partition does not change the exit code.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -43,6 +46,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Parses a file like `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}`. A partition may
+/// occur only once.
 fn read(text: &str) -> Result<Offsets, String> {
     let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
     let version = json.find("version")?.map_or(Ok(1), Json::as_int)?;
@@ -87,6 +92,7 @@ async fn delete(client: &mut Client, wanted: &Offsets) -> Outcomes {
     }
 }
 
+/// Whether the error may pass once the partition has a new leader, so that a retry makes sense.
 fn is_moving((_, outcome): &(TopicPartition, Result<i64, Failure>)) -> bool {
     let moving = [
         ErrorCode::LeaderNotAvailable,
@@ -96,6 +102,7 @@ fn is_moving((_, outcome): &(TopicPartition, Result<i64, Failure>)) -> bool {
     outcome.as_ref().is_err_and(|failure| moving.contains(&failure.code))
 }
 
+/// Looks up the leaders, and sends each of them one request for its partitions.
 async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
     let topics: BTreeSet<&str> = wanted.keys().map(|partition| partition.topic.as_str()).collect();
     let mut outcomes = Outcomes::new();

@@ -1,4 +1,7 @@
 //! `kafka-e2e-latency`: measures how long a record takes from the producer to the consumer.
+//!
+//! Only one record is on its way at a time: the tool sends it, waits for the acknowledgement, and then polls until the
+//! record arrives.
 
 use crate::tools::ended::Ended;
 use crate::tools::numbers::fixed;
@@ -43,8 +46,10 @@ const POSITIONS: [&str; 6] = [
 struct Sizes {
     value: usize,
     key: usize,
+    /// Number of headers. All other fields are in bytes.
     headers: usize,
     header_key: usize,
+    /// `None` makes the values of the headers null.
     header_value: Option<usize>,
 }
 
@@ -71,6 +76,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
         all
     };
     let acks = options.text("producer-acks")?.unwrap_or_default();
+    // Neither side may wait for more records, or the test would measure that wait.
     let consumer = with(&[
         ("fetch.max.wait.ms", "0"),
         ("auto.offset.reset", "latest"),
@@ -84,6 +90,8 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     for partition in 0..partitions(Client::new(settings), topic).await? {
         consumer.assign(topic, partition, Start::Latest);
     }
+    // Find the ends of the partitions before the first record is sent. Otherwise the consumer could start after it and
+    // miss it.
     consumer.settle().await?;
     let failed = Arc::new(Mutex::new(None));
     let last = Arc::clone(&failed);
@@ -96,6 +104,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     let mut latencies = Vec::new();
     for number in 0..records {
         let began = Instant::now();
+        // Consecutive records have different letters, so that an old record is not mistaken for the new one.
         let letter = b'A' + (number * 7 % 26) as u8;
         send_and_receive(&producer, &mut consumer, topic, &sizes, letter, &failed).await?;
         let elapsed = began.elapsed();
@@ -111,7 +120,8 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     Ok(())
 }
 
-/// Adds the option names to positional arguments.
+/// Adds the option names to positional arguments. A command line that already names one of the required options is
+/// returned unchanged.
 fn named(words: Vec<String>) -> Result<Vec<String>, Ended> {
     let is_named = words
         .iter()
@@ -132,6 +142,7 @@ fn named(words: Vec<String>) -> Result<Vec<String>, Ended> {
     Ok(pairs.flat_map(|(name, word)| [(*name).to_owned(), word]).collect())
 }
 
+/// Checks the values of the options. Returns the number of records to send, and their sizes.
 fn check(options: &Options) -> Result<(u32, Sizes), Ended> {
     let number = |name: &str| options.parsed::<i32>(name);
     if !matches!(options.text("producer-acks")?, Some("1" | "all")) {
@@ -195,6 +206,8 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, Failure> {
     Ok(1)
 }
 
+/// Sends one record filled with `letter`, and checks that exactly this record comes back. `failed` is where the
+/// producer's callback leaves an error.
 async fn send_and_receive(
     producer: &Producer,
     consumer: &mut Consumer,
@@ -249,6 +262,7 @@ async fn send_and_receive(
     }
 }
 
+/// Prints the average and the percentiles. The percentiles are cut to whole milliseconds.
 fn print(latencies: &mut [Duration]) {
     let total: Duration = latencies.iter().sum();
     let average = total.as_nanos() as f64 / latencies.len() as f64 / 1000.0 / 1000.0;

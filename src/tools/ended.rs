@@ -6,11 +6,14 @@ use std::process::ExitCode;
 /// The release of Apache Kafka whose tools these correspond to.
 const VERSION: &str = "4.3.1";
 
-/// Last message and exit code of a tool.
+/// Last message and exit code of a tool. Tools return it as their error, also for the help and the version, so that `?`
+/// ends them from anywhere. Nothing is printed until `tell` is called.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Ended {
     code: u8,
+    /// Text for standard output.
     output: Option<String>,
+    /// Text for standard error.
     error: Option<String>,
 }
 
@@ -51,6 +54,7 @@ impl Ended {
         }
     }
 
+    /// The answer to `--version`. It is Kafka's version, not that of this program.
     pub fn version() -> Ended {
         Ended::told(VERSION)
     }

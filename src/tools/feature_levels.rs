@@ -29,7 +29,8 @@ pub fn name_and_level(text: &str) -> Result<(String, i16), String> {
     Ok((name.trim().to_owned(), parsed?))
 }
 
-/// Dependencies of a feature level; `unsupported` is the error for a level that does not exist.
+/// Describes which `metadata.version` a feature level requires. `unsupported` is the error for a level that does not
+/// exist, because the two tools word it differently.
 pub fn dependencies(name: &str, level: i16, unsupported: &str) -> Result<String, String> {
     if name == feature::METADATA_VERSION {
         let release = features::release_of_level(level).map_err(|_| format!("Unknown metadata.version {level}"))?;

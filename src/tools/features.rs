@@ -1,4 +1,7 @@
 //! `kafka-features`: prints and changes the feature levels of a cluster.
+//!
+//! The levels are read from an ApiVersions response and changed with UpdateFeatures (KIP-584). `version-mapping` and
+//! `feature-dependencies` need no cluster.
 
 use crate::tools::commands::{Arguments, Wrong};
 use crate::tools::ended::Ended;
@@ -56,6 +59,8 @@ fn dependencies(wanted: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
+/// Prints the supported range and the finalized level of each feature, as `node` or any node reports them. A feature
+/// that is not finalized has level 0.
 async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> {
     let to = match node {
         None => To::Anyone,
@@ -113,6 +118,7 @@ fn add(levels: &mut Levels, name: String, level: i16) -> Result<(), String> {
     }
 }
 
+/// Returns the upgrade type for a downgrade. `--unsafe` allows one that may lose metadata.
 fn downgrade(arguments: &Arguments) -> i8 {
     if arguments.has("--unsafe") {
         UNSAFE_DOWNGRADE
@@ -121,6 +127,7 @@ fn downgrade(arguments: &Arguments) -> i8 {
     }
 }
 
+/// Runs `disable`, which is a downgrade to level 0.
 async fn disable(client: &mut Client, arguments: &Arguments) -> Result<(), String> {
     let mut levels = Levels::new();
     for name in arguments.texts("--feature") {
@@ -129,6 +136,7 @@ async fn disable(client: &mut Client, arguments: &Arguments) -> Result<(), Strin
     update(client, arguments, &levels, downgrade(arguments)).await
 }
 
+/// Runs `upgrade` or `downgrade`. `--release-version` stands for the default levels of all features in that release.
 async fn change(client: &mut Client, arguments: &Arguments) -> Result<(), String> {
     let upgrade = arguments.command == "upgrade";
     let kind = if upgrade { UPGRADE } else { downgrade(arguments) };
@@ -157,6 +165,7 @@ async fn change(client: &mut Client, arguments: &Arguments) -> Result<(), String
     update(client, arguments, &levels, kind).await
 }
 
+/// Sends the levels and prints a line for each feature. Fails if any of them was refused.
 async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kind: i8) -> Result<(), String> {
     let action = arguments.command;
     if levels.is_empty() {

@@ -1,4 +1,7 @@
 //! `kafka-get-offsets`: prints the first or last offset of partitions, or the offset at a time.
+//!
+//! The tool lists all topics, filters their partitions (`Rule`), and sends ListOffsets for the rest. Each result is a
+//! line `topic:partition:offset`.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -70,6 +73,7 @@ async fn show(arguments: &[String]) -> Result<(), Wrong> {
     let mut found: Vec<(String, TopicPartition, i64)> = Vec::with_capacity(wanted.len());
     for (partition, offset) in client.offsets(&wanted).await.map_err(thrown)? {
         match offset {
+            // The partition has no such offset, for example no record since that time. Nothing is printed for it.
             Ok(-1) => {}
             Ok(offset) => found.push((partition.to_string(), partition, offset)),
             Err(failure) => complain(format_args!(
@@ -101,6 +105,7 @@ fn check_servers(options: &Options) -> Result<(), Ended> {
     }
 }
 
+/// Converts `--time` to the timestamp of a ListOffsets request: one of the names in `TIMES`, or a number.
 fn time(text: &str) -> Result<i64, Wrong> {
     if let Some(index) = TIMES.iter().position(|name| *name == text) {
         return Ok(-1 - index as i64);
@@ -141,6 +146,8 @@ impl Rule {
     }
 }
 
+/// Reads the filters from `--topic-partitions`, or else one filter from `--topic` and `--partitions`. A partition is
+/// printed if any filter includes it.
 fn rules(options: &Options) -> Result<Vec<Rule>, Wrong> {
     if let Some(list) = options.text("topic-partitions").map_err(said)? {
         return list.trim_end_matches(',').split(',').map(rule).collect();
@@ -161,7 +168,8 @@ fn rules(options: &Options) -> Result<Vec<Rule>, Wrong> {
     }])
 }
 
-/// Reads a filter like `topic:1`, `topic:1-3`, `topic:1-`, `topic:-3` or `topic`. The topic may be missing.
+/// Reads a filter like `topic:1`, `topic:1-3`, `topic:1-`, `topic:-3` or `topic`. The topic may be missing. The topic
+/// is a regular expression, and a range does not include its end: `topic:1-3` means partitions 1 and 2.
 fn rule(text: &str) -> Result<Rule, Wrong> {
     let invalid = || {
         Wrong::Said(format!(

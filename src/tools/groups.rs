@@ -1,4 +1,7 @@
 //! `kafka-groups`: lists groups of all types.
+//!
+//! Unlike `kafka-consumer-groups`, it also shows share groups, streams groups, and classic groups of other protocols
+//! such as Kafka Connect's.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -6,6 +9,7 @@ use crate::tools::{admin, java_order, missing_config, say};
 use ottla_schema::list_groups_response::ListedGroup;
 
 const PURPOSE: &str = "This tool helps to list groups of all types.";
+/// The group types, spelled as the tool prints them.
 const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
@@ -61,8 +65,10 @@ pub fn type_of(group: &ListedGroup) -> &'static str {
 
 /// Selects the groups to print.
 struct GroupFilter<'a> {
+    /// The value of `--group-type`, spelled as in `TYPES`.
     kind: Option<&'static str>,
     protocol: Option<&'a str>,
+    /// Whether `--consumer` is given. It selects consumer groups of both protocols, and groups that only store offsets.
     consumer: bool,
     share: bool,
     streams: bool,
@@ -86,6 +92,7 @@ impl GroupFilter<'_> {
         })
     }
 
+    /// Whether a group is printed. If both `--group-type` and `--protocol` are given, both must match.
     fn includes(&self, group: &ListedGroup) -> bool {
         let protocol = group.protocol_type.as_str();
         let is = |kind: &str| type_of(group) == kind;

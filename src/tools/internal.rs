@@ -1,4 +1,7 @@
 //! Converts records of Kafka's internal topics to JSON.
+//!
+//! Both `kafka-dump-log` and `kafka-console-consumer` use this. A key starts with the record type and a value with its
+//! version, two bytes each. The type selects the declarations by which `declared.rs` reads the rest.
 
 use crate::tools::declared::Declared;
 use bytes::Bytes;
@@ -62,6 +65,7 @@ pub fn read(topic: Topic, key: &[u8], value: Option<&[u8]>) -> Result<Internal, 
     Ok(Internal::Known { kind, key, value })
 }
 
+/// Splits off the first two bytes: the record type of a key, or the version of a value.
 fn versioned(bytes: &[u8]) -> Option<(i16, Bytes)> {
     let (version, rest) = bytes.split_first_chunk::<2>()?;
     Some((i16::from_be_bytes(*version), Bytes::copy_from_slice(rest)))

@@ -1,4 +1,7 @@
 //! Sorts entries in the order of Java's hash maps, because Kafka's tools print many lists in that order.
+//!
+//! A `HashMap` is iterated bucket by bucket, so its order follows from the hash codes of the keys and the number of
+//! buckets. Within a bucket, entries keep the order of their insertion; the sorting here is stable for that reason.
 
 use ottla_remote::client::partitions::TopicPartition;
 use ottla_schema::describe_client_quotas_response::EntryData;
@@ -15,6 +18,7 @@ pub fn sort<T>(entries: &mut [T], room: usize, text: impl Fn(&T) -> &str) {
 pub fn sort_partitions<T>(entries: &mut [T], partition: impl Fn(&T) -> &TopicPartition) {
     sort_by_hash(entries, USUAL_ROOM, |entry| {
         let TopicPartition { topic, index } = partition(entry);
+        // `TopicPartition.hashCode`: 31 * (31 + partition) + the hash code of the topic.
         let index = index.cast_unsigned().wrapping_add(31);
         index.wrapping_mul(31).wrapping_add(hash(topic))
     });
@@ -32,6 +36,7 @@ pub fn sort_principals(principals: &mut [String]) {
 pub fn sort_quotas(entries: &mut [EntryData]) {
     let room = entries.len();
     sort_by_hash(entries, room, |entry| {
+        // The hash code of a map is the sum over its entries of the key's hash code XOR the value's.
         let parts = entry.entity.iter().map(|part| {
             let name = part.entity_name.as_deref().map_or(0, hash);
             hash(&part.entity_type) ^ name
@@ -41,6 +46,7 @@ pub fn sort_quotas(entries: &mut [EntryData]) {
     });
 }
 
+/// Sorts entries by the bucket that they would have in a `HashMap` with the initial capacity `room`.
 fn sort_by_hash<T>(entries: &mut [T], room: usize, hash: impl Fn(&T) -> u32) {
     // A `HashMap` doubles its buckets when more than three quarters of them are used.
     let mut buckets = room.max(1).next_power_of_two();
@@ -48,6 +54,7 @@ fn sort_by_hash<T>(entries: &mut [T], room: usize, hash: impl Fn(&T) -> u32) {
         buckets *= 2;
     }
     entries.sort_by_key(|entry| {
+        // Like `HashMap`, mix the upper half of the hash code into the lower one before choosing the bucket.
         let hash = hash(entry);
         (hash ^ hash >> 16) as usize & (buckets - 1)
     });

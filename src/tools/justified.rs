@@ -3,6 +3,8 @@
 /// Width of a full line.
 const WIDTH: usize = 75;
 
+/// Wraps a text and justifies its lines. Error messages in `commands.rs` go through this, so that they equal Kafka's
+/// byte for byte.
 pub fn paragraph(text: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     let mut line = String::new();
@@ -17,7 +19,8 @@ pub fn paragraph(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Widens the gaps between words until the line is full. Blanks that cannot be spread evenly go to the gaps in the middle.
+/// Widens the gaps between words until the line is full. Blanks that cannot be spread evenly go to the gaps in the
+/// middle.
 fn filled(line: &str) -> String {
     let words: Vec<&str> = line.split(' ').filter(|word| !word.is_empty()).collect();
     let gaps = words.len().saturating_sub(1);
@@ -55,7 +58,8 @@ fn pieces(text: &str) -> Vec<&str> {
     pieces
 }
 
-/// Whether a line may end between `last` and `next`, according to Java's rules.
+/// Whether a line may end between `last` and `next`, according to Java's rules. `before` is the character before
+/// `last`. It tells a hyphen from a minus sign, and a closing quote from an opening one.
 fn may_end(before: char, last: char, next: char) -> bool {
     if next == ' ' || last == ' ' {
         return next != ' ';

@@ -1,4 +1,7 @@
 //! `kafka-leader-election`: elects new leaders for partitions.
+//!
+//! A preferred election moves the leadership back to the first replica of the assignment. An unclean election gives a
+//! partition without a leader one that is not in sync, which may lose records (KIP-460).
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -18,6 +21,7 @@ const PURPOSE: &str = "This tool attempts to elect a new leader for a set of top
                        replicas and unclean replicas.";
 const OLD_CONFIG: &str =
     "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
+/// The election types. The index is the type's code in the protocol.
 const TYPES: [&str; 2] = ["PREFERRED", "UNCLEAN"];
 /// Time limit, unless `default.api.timeout.ms` is set.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -40,6 +44,7 @@ Value [{kind}] is not one of [[{}]]",
                 TYPES.join(",")
             ))
         })?;
+    // `None` stands for `--all-topic-partitions`.
     let partitions = match options.text("path-to-json-file")? {
         Some(file) => {
             let text =
@@ -75,6 +80,8 @@ Value [{kind}] is not one of [[{}]]",
     tell(TYPES[number], outcomes(answer.map_err(refused)?))
 }
 
+/// Converts an error of the whole request. For a timeout or a missing right, a short text goes to standard output as
+/// well.
 fn refused(failure: Failure) -> Ended {
     let text = match failure.code {
         ErrorCode::RequestTimedOut => "Timeout waiting for election results",
@@ -85,6 +92,8 @@ fn refused(failure: Failure) -> Ended {
     Ended::failed(format!("{text}\n{failure}"))
 }
 
+/// Checks the options. The partitions must be selected in exactly one way: `--topic` with `--partition`, a JSON file,
+/// or `--all-topic-partitions`.
 fn check(options: &Options) -> Result<(), Ended> {
     let missing = ["bootstrap-server", "election-type"]
         .into_iter()
@@ -111,6 +120,7 @@ fn check(options: &Options) -> Result<(), Ended> {
     }
 }
 
+/// Parses a file like `{"partitions": [{"topic": "t", "partition": 0}]}`. A partition may occur only once.
 fn read(text: &str) -> Result<BTreeSet<TopicPartition>, String> {
     // Kafka's tool includes the exception of its JSON parser.
     let mapping = |wrong: String| format!("com.fasterxml.jackson.databind.JsonMappingException: {wrong}");
@@ -179,6 +189,7 @@ fn listed(partitions: &[TopicPartition]) -> String {
         .join(", ")
 }
 
+/// Prints the results. A partition that needed no election is not a failure.
 fn tell(kind: &str, outcomes: Outcomes) -> Result<(), Ended> {
     let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for (partition, outcome) in outcomes {

@@ -1,4 +1,7 @@
 //! `kafka-log-dirs`: prints the contents of the brokers' log dirs as JSON.
+//!
+//! Each broker is asked for all of its replicas; `--topic-list` only filters the output. The JSON is the last line,
+//! after two lines of progress.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -76,6 +79,7 @@ fn listed(brokers: &BTreeSet<NodeId>) -> String {
     brokers.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// Converts the log dirs of one broker to JSON. Only replicas of `topics` are listed, or all if that set is empty.
 fn dirs(mut dirs: Vec<DescribeLogDirsResult>, topics: &BTreeSet<&str>) -> Json {
     java_order::sort(&mut dirs, java_order::USUAL_ROOM, |dir| &dir.log_dir);
     let dirs = dirs.into_iter().map(|dir| {

@@ -1,4 +1,7 @@
 //! `kafka-metadata-quorum`: describes the quorum of controllers, and adds or removes voters.
+//!
+//! Voters are the controllers that elect the leader of the metadata log. Observers, such as the brokers, only copy the
+//! log.
 
 use crate::tools::commands::Arguments;
 use crate::tools::ended::Ended;
@@ -19,6 +22,7 @@ use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_schema::remove_raft_voter_response::RemoveRaftVoterResponse;
 use std::path::Path;
 
+/// The name under which the protocol addresses the metadata log. It has only partition 0.
 const TOPIC: &str = "__cluster_metadata";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
@@ -72,6 +76,8 @@ async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Stri
     .map_err(str::to_owned)
 }
 
+/// Sends DescribeQuorum. Returns the response, which has the endpoints of the nodes, and the state of the metadata
+/// log's only partition.
 async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, PartitionData), Failure> {
     let request = DescribeQuorumRequest {
         topics: vec![asked::TopicData {
@@ -97,6 +103,8 @@ fn leader(partition: &PartitionData) -> Option<&ReplicaState> {
         .find(|voter| voter.replica_id == partition.leader_id)
 }
 
+/// Prints `describe --status`. The lag is that of the voter with the shortest log, in offsets and in milliseconds; the
+/// latter is -1 if it is unknown.
 fn show_status(cluster_id: &str, quorum: &DescribeQuorumResponse, partition: &PartitionData) {
     let (mut lag, mut late) = (0, 0);
     let last = partition.current_voters.iter().min_by_key(|voter| voter.log_end_offset);
@@ -159,6 +167,7 @@ fn endpoint(name: &str, host: &str, port: u16) -> String {
     }
 }
 
+/// Prints `describe --replication`: a row for the leader, then for each follower and each observer.
 fn show_replication(partition: &PartitionData, readable: bool) -> Result<(), String> {
     let end = leader(partition).map_or(0, |leader| leader.log_end_offset);
     let (leaders, followers): (Vec<_>, Vec<_>) = partition
@@ -193,6 +202,8 @@ fn show_replication(partition: &PartitionData, readable: bool) -> Result<(), Str
     Ok(())
 }
 
+/// Formats a timestamp, with `readable` as its age. A negative one means unknown and is printed as it is. A timestamp
+/// in the future has no age, which is an error.
 fn when(time: i64, what: &str, readable: bool) -> Result<String, String> {
     if time < 0 || !readable {
         return Ok(time.to_string());
@@ -208,6 +219,8 @@ fn when(time: i64, what: &str, readable: bool) -> Result<String, String> {
     }
 }
 
+/// Adds a voter to the quorum (KIP-853). `config` is the configuration of the new controller, and its metadata log dir
+/// must be readable from here.
 async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), String> {
     let controller = Controller::read(config)?;
     let request = AddRaftVoterRequest {
@@ -245,6 +258,7 @@ struct Controller {
 }
 
 impl Controller {
+    /// Reads the controller's identity. Without `metadata.log.dir`, the metadata log is in the first of `log.dirs`.
     fn read(config: &Properties) -> Result<Controller, String> {
         let doubtful =
             |what: &str| format!("{what} configuration file. Is this a valid controller configuration file?");
@@ -299,7 +313,8 @@ fn listeners(config: &Properties) -> Result<Vec<Listener>, String> {
     names.split(',').map(find).collect()
 }
 
-/// Parses a listener like `NAME://host:port`.
+/// Parses a listener like `NAME://host:port`. An empty host becomes `localhost`, and the name is converted to upper
+/// case.
 fn listener(text: &str) -> Option<Listener> {
     let (name, address) = text.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
@@ -311,7 +326,7 @@ fn listener(text: &str) -> Option<Listener> {
     })
 }
 
-/// Returns Java's message for a text that is not a valid id.
+/// Returns Java's message for a text that is not a valid directory id. Such an id is 16 bytes in URL-safe base64.
 fn fault(text: &str) -> String {
     let legal = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
     let letters = text.trim_end_matches('=');
@@ -329,6 +344,7 @@ fn fault(text: &str) -> String {
     }
 }
 
+/// Removes a voter from the quorum. A voter is identified by its node id together with its directory id.
 async fn remove(client: &mut Client, arguments: &Arguments, dry: bool) -> Result<(), String> {
     let id: i32 = arguments.number("--controller-id").unwrap_or_default();
     if id < 0 {

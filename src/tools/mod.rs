@@ -1,4 +1,19 @@
-//! Kafka's command line tools, with the same options, texts and exit codes. Each tool has a module of the same name.
+//! Kafka's command line tools, with the same options, texts and exit codes, so that scripts written for them keep
+//! working.
+//!
+//! Each tool has a module of the same name and a line in `TOOLS`. Its function `run` gets the arguments, talks to the
+//! cluster through the room `client`, and prints. If it ends early, it returns an `Ended` with the last message and the
+//! exit code. `log_dirs.rs` is a short example to begin with.
+//!
+//! The other modules are shared:
+//! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
+//!   accepted options from the help texts in `help/`.
+//! - `thrown.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
+//!   maps, dates and numbers.
+//! - `internal.rs` and `declared.rs` decode the records of internal topics.
+//!
+//! Calls like `client.ask("createTopics", …)` pass the name that Kafka's admin client has for the call. It only appears
+//! in error messages.
 
 mod acls;
 mod broker_api_versions;
@@ -65,12 +80,14 @@ type Running = Pin<Box<dyn Future<Output = Result<(), Ended>>>>;
 /// A tool. Its name is that of Kafka's script without `kafka-` and `.sh`.
 pub struct Tool {
     pub name: &'static str,
+    /// One line for `ottla --help`.
     pub about: &'static str,
     run: fn(Vec<String>) -> Running,
 }
 
 macro_rules! tools {
     ($($name:literal $module:ident $about:literal;)*) => {
+        // All tools. Each line of the invocation below has the name, the module and the text for the help.
         pub static TOOLS: &[Tool] = &[$(Tool {
             name: $name,
             about: $about,
@@ -127,7 +144,8 @@ impl Tool {
     }
 }
 
-/// Runs a tool to its end. All output is written when this returns.
+/// Runs a tool to its end. All output is written when this returns. `rpk` uses this, too. It must not be called from
+/// within a runtime, because it creates its own.
 pub fn run_to_end(work: impl Future<Output = Result<(), Ended>>) -> ExitCode {
     if let Err(line) = system::check_threads(THREADS) {
         return Ended::failed(line).tell();
@@ -152,14 +170,16 @@ pub fn run_to_end(work: impl Future<Output = Result<(), Ended>>) -> ExitCode {
     }
 }
 
-/// Prints a part of a line.
+/// Prints to standard output without ending the line.
 fn say_on(text: &str) {
     let _ = write!(io::stdout(), "{text}");
 }
 
 /// The servers through which a tool connects to the cluster.
 enum Entrance<'a> {
+    /// The value of `--bootstrap-server`.
     Brokers(&'a str),
+    /// The value of `--bootstrap-controller`: the tool talks to the controllers directly (KIP-919).
     Controllers(&'a str),
 }
 
@@ -187,6 +207,8 @@ fn missing_config(options: &Options) -> Result<Option<&str>, Ended> {
     Ok(file.filter(|file| !Path::new(file).exists()))
 }
 
+/// Creates a client with the properties in the file `config`. No connection is opened yet, but at least one bootstrap
+/// address must resolve.
 fn connect(entrance: &Entrance<'_>, config: Option<&str>) -> Result<Client, Ended> {
     let given = match config {
         Some(file) => properties::in_file(file)?,
@@ -214,7 +236,8 @@ fn text_of(file: &str) -> Result<String, Ended> {
     std::fs::read_to_string(file).map_err(|_| Ended::failed(format!("Unable to read file {file}")))
 }
 
-/// Prints an error in the log format of Kafka's tools. Does not end the tool.
+/// Prints an error in the log format of Kafka's tools. Does not end the tool. `logger` is the Java class that the line
+/// names as its source.
 fn log_error(logger: &str, text: impl Display) {
     let time = date::format(system::date(), date::LOG).unwrap_or_default();
     complain(format_args!("[{time}] ERROR {text} ({logger})"));

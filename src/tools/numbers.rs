@@ -1,6 +1,7 @@
 //! Formats numbers like Java's `printf`.
 
-/// Formats a number with this many decimal places.
+/// Formats a number with `digits` decimal places. Infinity, which a rate over no time results in, is spelled as in
+/// Java.
 pub fn fixed(value: f64, digits: usize) -> String {
     match value {
         _ if value == f64::INFINITY => "Infinity".to_owned(),

@@ -1,6 +1,10 @@
 //! Parses the command lines of most Kafka tools.
 //!
-//! The help text declares the options: `--partitions <Integer: # of partitions>` requires a value, `--state [String]` may have one.
+//! The help text declares the options: `--partitions <Integer: # of partitions>` requires a value, `--state [String]`
+//! may have one.
+//!
+//! Kafka parses these command lines with the library jopt-simple, whose messages are matched here. Names are passed
+//! without their dashes: `options.text("topic")`. Tools that have commands use `commands.rs` instead.
 
 use crate::tools::ended::Ended;
 use ottla_base::config::voters::parse_address;
@@ -32,14 +36,18 @@ struct Declared {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Value {
     None,
+    /// The next word is the value, unless it looks like an option.
     Optional,
     /// An optional number. It may be negative, although it then looks like an option.
     OptionalNumber,
+    /// The next word is the value, whatever it looks like.
     Required,
 }
 
 impl Options {
-    /// Parses the command line. Errors have the words of Kafka's tools.
+    /// Parses the command line against the options that `help` declares. One dash is as good as two, and words after
+    /// `--` belong to no option. Fails for an unknown option, a missing value, or a missing option that the help marks
+    /// as required. Errors have the words of Kafka's tools.
     pub fn parse(help: &'static str, arguments: &[String]) -> Result<Options, Ended> {
         let mut options = Options {
             help,
@@ -75,6 +83,7 @@ impl Options {
         Options::parse(help, arguments).map_err(|wrong| explained(help, wrong.into_text()))
     }
 
+    /// Reads one option, given without its dashes. Its value follows after `=`, or is taken from `rest`.
     fn take(&mut self, option: &str, rest: &mut std::slice::Iter<'_, String>) -> Result<(), Ended> {
         let (name, attached) = match option.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -103,10 +112,13 @@ impl Options {
         Ok(())
     }
 
+    /// Whether the command line has no words at all.
     pub fn is_empty(&self) -> bool {
         self.given.is_empty() && self.others.is_empty()
     }
 
+    /// Whether an option is given, with or without a value. Here and in the other methods, the help must declare
+    /// `name`.
     pub fn has(&self, name: &str) -> bool {
         let index = self.index(name);
         self.given.iter().any(|(given, _)| *given == index)
@@ -125,7 +137,8 @@ impl Options {
         given.map(|declared| declared.name).collect()
     }
 
-    /// Returns the values of several options, in the order of the command line.
+    /// Returns the names and values of several options together, in the order of the command line. This is for options
+    /// whose order among each other matters.
     pub fn mixed(&self, names: &[&str]) -> Vec<(&'static str, Option<&str>)> {
         let named = |index: &usize| self.declared.get(*index).map(|declared| declared.name);
         let given = self
@@ -135,7 +148,8 @@ impl Options {
         given.filter(|(name, _)| names.contains(name)).collect()
     }
 
-    /// Returns the value of an option. Fails if there are several.
+    /// Returns the value of an option, or `None` if the option is missing or has no value. Fails if there are several
+    /// values.
     pub fn text(&self, name: &str) -> Result<Option<&str>, Ended> {
         match self.texts(name)[..] {
             [] => Ok(None),
@@ -171,6 +185,7 @@ impl Options {
     }
 
     /// Ends the tool with the help or the version if the user asks for it. Without any arguments, prints the help, too.
+    /// The exit code after the help is 1.
     pub fn help_or_version(&self, purpose: &str) -> Result<(), Ended> {
         if self.is_empty() || self.has("help") {
             Err(self.usage(purpose))
@@ -181,6 +196,7 @@ impl Options {
         }
     }
 
+    /// Fails with the help if one of these options is missing.
     pub fn require(&self, names: &[&str]) -> Result<(), Ended> {
         match names.iter().find(|name| !self.has(name)) {
             Some(missing) => Err(self.usage(format_args!("Missing required argument \"[{missing}]\""))),
@@ -188,6 +204,7 @@ impl Options {
         }
     }
 
+    /// Fails with the help unless exactly one of these options is given.
     pub fn exactly_one(&self, names: &[&str]) -> Result<(), Ended> {
         if names.iter().filter(|name| self.has(name)).count() == 1 {
             return Ok(());
@@ -241,6 +258,8 @@ fn explained(help: &str, wrong: impl Display) -> Ended {
 
 /// Reads the options in the left column of a help text.
 fn declared(help: &'static str) -> Vec<Declared> {
+    // The left column ends where the title of the right one begins. Descriptions may mention options, too, and must not
+    // be read.
     let width = help
         .lines()
         .next()

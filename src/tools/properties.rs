@@ -5,6 +5,8 @@ use crate::tools::options::Options;
 use ottla_base::config::{Properties, properties};
 use std::io;
 
+/// Reads a properties file. If it is missing, the error is only its name, like the message of Java's
+/// `NoSuchFileException`.
 pub fn in_file(file: &str) -> Result<Properties, Ended> {
     let text = std::fs::read_to_string(file).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Ended::failed(file),
@@ -30,8 +32,8 @@ pub fn given(options: &Options, file: &str, words: &str) -> Result<Properties, E
     Ok(all)
 }
 
-/// Sets a property. An option wins over a property that is already set, and the default is used without either. If the default is a number,
-/// the option must be a number, too.
+/// Sets the property `key`. The option wins over a value that is already there, and the default `usual` is used if
+/// there is neither. If the default is a number, the option must be a number, too.
 pub fn merge(
     properties: &mut Properties,
     key: &str,

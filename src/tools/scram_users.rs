@@ -1,4 +1,6 @@
 //! Reads and changes the SCRAM credentials of users.
+//!
+//! Used by `kafka-configs` and by the admin API that stands in for Redpanda's. The requests are those of KIP-554.
 
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system;
@@ -34,6 +36,7 @@ pub async fn describe(
     Ok(answer.results)
 }
 
+/// Sends the changes, and returns the first error of any user.
 pub async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest) -> Result<(), Failure> {
     let answer: AlterUserScramCredentialsResponse =
         client.ask("alterUserScramCredentials", To::Anyone, request).await?;
@@ -43,7 +46,8 @@ pub async fn alter(client: &mut Client, request: &AlterUserScramCredentialsReque
     Ok(())
 }
 
-/// Builds new credentials. They contain a salted hash of the password, not the password itself.
+/// Builds new credentials. They contain a salted hash of the password, not the password itself. Fails only if the
+/// system has no random numbers for the salt.
 pub fn upsertion(
     user: &str,
     mechanism: Mechanism,
@@ -77,6 +81,7 @@ pub async fn set(client: &mut Client, user: &str, mechanism: &str, password: &st
         deletions: Vec::new(),
     };
     alter(client, &request).await?;
+    // The deletions need requests of their own, because one request may not both set and delete credentials of a user.
     for other in mechanisms(client, user).await? {
         if other != mechanism as i8 {
             delete(client, user, other).await?;
@@ -93,6 +98,8 @@ pub async fn remove(client: &mut Client, user: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the codes of the mechanisms for which a user has credentials. Fails with RESOURCE_NOT_FOUND if there are
+/// none.
 async fn mechanisms(client: &mut Client, user: &str) -> Result<Vec<i8>, Failure> {
     let mut mechanisms = Vec::new();
     for known in describe(client, &[user.to_owned()]).await? {

@@ -3,7 +3,8 @@
 /// Names at this distance or farther are not suggested.
 const LEAST_ALIKE: usize = 7;
 
-/// Returns the names that are most similar to `word`. Each name comes with the part of it that is compared.
+/// Returns the names that are most similar to `word`, for "Did you mean". Each name comes with the part of it that is
+/// compared, such as an option without its dashes. A name that begins with `word` is the best match.
 pub fn to(word: &str, names: Vec<(&'static str, &str)>) -> Vec<&'static str> {
     let rated = names.into_iter().map(|(name, body)| {
         if body.starts_with(word) {
@@ -21,9 +22,12 @@ pub fn to(word: &str, names: Vec<(&'static str, &str)>) -> Vec<&'static str> {
     alike.map(|(_, name)| name).collect()
 }
 
-/// Cost of turning one word into the other: adding a letter costs 1, replacing one 2, removing one 4, and swapping two neighbors nothing.
+/// Cost of turning one word into the other: adding a letter costs 1, replacing one 2, removing one 4, and swapping two
+/// neighbors nothing.
 fn distance(from: &str, to: &str) -> usize {
     let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
+    // The Damerau-Levenshtein table, row by row. `last` is the previous row, and `before` the one before that, for
+    // swaps.
     let mut before: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=to.len()).collect();
     for i in 0..from.len() {

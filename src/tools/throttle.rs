@@ -11,7 +11,7 @@ const SHORTEST: Duration = Duration::from_millis(2);
 /// Limits the number of steps per second.
 pub struct Throttle {
     began: Instant,
-    /// Maximum rate. There is no limit if it is negative.
+    /// Maximum rate. If it is negative, there is no limit. If it is 0, the tool waits forever after its first step.
     per_second: f64,
 }
 
@@ -23,7 +23,8 @@ impl Throttle {
         }
     }
 
-    /// Waits while the tool is ahead of its rate. Call this after each step, with the number of steps so far.
+    /// Waits while the tool is ahead of its rate. Call this after each step, with the number of steps so far. The rate
+    /// is an average since `new`, so a tool that was held up may catch up at full speed.
     pub async fn hold(&self, count: u64) {
         if self.per_second < 0.0 {
             return;

@@ -1,4 +1,6 @@
 //! Class names and messages of Java's exceptions, which some of Kafka's tools print.
+//!
+//! A `Failure` is printed as the exception that Kafka's client would have thrown for its error code.
 
 use ottla_base::types::ErrorCode;
 use ottla_remote::client::failure::Failure;
@@ -35,7 +37,8 @@ const NAMED_OTHERWISE: &[(ErrorCode, &str)] = &[
     (ErrorCode::NonEmptyGroup, "GroupNotEmptyException"),
 ];
 
-/// Returns the exception class of an error.
+/// Returns the full name of the exception class for an error. Most are named after the error; a failure without an
+/// error code is a `KafkaException`.
 pub fn class(code: ErrorCode) -> String {
     if code.is_none() {
         return "org.apache.kafka.common.KafkaException".to_owned();
@@ -47,12 +50,12 @@ pub fn class(code: ErrorCode) -> String {
     }
 }
 
-/// The text of an exception, as in `Throwable.toString`. Another exception that it causes has this text as its message.
+/// Formats a failure like Java's `Throwable.toString`: the class, a colon and the message.
 pub fn exception(failure: &Failure) -> String {
     format!("{}: {failure}", class(failure.code))
 }
 
-/// The message of an exception that a failed future causes.
+/// Formats a failure as Java does if it comes out of a future: as the cause of an `ExecutionException`.
 pub fn wrapped(failure: &Failure) -> String {
     format!("java.util.concurrent.ExecutionException: {}", exception(failure))
 }

@@ -21,6 +21,7 @@ const SOURCES: [&str; 9] = [
 /// Code of the resource type "topic".
 const TOPIC: i8 = 2;
 
+/// Returns the name of a config source, or `UNKNOWN` for a code that is not known here.
 pub fn source(number: i8) -> &'static str {
     let known = usize::try_from(number).ok().and_then(|number| SOURCES.get(number));
     known.copied().unwrap_or(SOURCES[0])

@@ -1,4 +1,7 @@
 //! `kafka-verifiable-consumer`: reads records as a member of a group, and prints each step as JSON.
+//!
+//! It is the counterpart of `kafka-verifiable-producer`. System tests read the events of both to check that every
+//! acknowledged record arrives.
 
 use crate::tools::commands::Arguments;
 use crate::tools::ended::Ended;
@@ -32,8 +35,9 @@ const POLL: Duration = Duration::from_secs(1);
 struct Came {
     topic: CompactString,
     partition: i32,
-    /// Number of records in the poll, and number of those within `--max-messages`.
+    /// Number of records in the poll.
     all: u64,
+    /// Number of those records that are within `--max-messages`. `first` and `last` are their offsets.
     count: u64,
     first: Offset,
     last: Offset,
@@ -41,6 +45,8 @@ struct Came {
     shown: Vec<Json>,
 }
 
+/// Consumes until it has enough records, an error occurs or a signal arrives. In each case it closes the consumer and
+/// prints `shutdown_complete`.
 pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     if words.is_empty() {
         return Err(Ended::told(HELP.trim_end()));
@@ -76,6 +82,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
         .map_err(|number| Ended::with(ended::by_signal(number)))
 }
 
+/// Builds the consumer's settings. The options and their defaults win over the properties file.
 fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     let mut given = config(HELP, arguments, "--consumer.config")?;
     let protocol = arguments.text("--group-protocol").unwrap_or("classic");
@@ -111,6 +118,8 @@ fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     Settings::new(servers, &given).map_err(Ended::failed)
 }
 
+/// Polls until `--max-messages` is reached, or forever if it is negative. Unless `--enable-autocommit` is given,
+/// commits after each poll that returned records.
 async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), Failure> {
     let topic = arguments.text("--topic").unwrap_or_default();
     let most: i64 = arguments.number("--max-messages").unwrap_or(-1);
@@ -122,6 +131,7 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
         let mut came = Came::default();
         let mut take = |arrived: &Arrived<'_>| came.take(arrived, most - consumed, is_verbose);
         let polled = consumer.poll(Instant::now() + POLL, &mut take).await;
+        // Report rebalances before the records, and even if the poll has failed.
         for (_, change) in consumer.changes.drain(..) {
             tell_of(change);
         }
@@ -141,7 +151,8 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
 }
 
 impl Came {
-    /// Counts a record. Returns whether this poll may deliver more.
+    /// Counts a record. Returns whether this poll may deliver more. `wanted` is the number of records that were still
+    /// missing before this poll.
     fn take(&mut self, arrived: &Arrived<'_>, wanted: u64, is_verbose: bool) -> bool {
         let offset = arrived.record.offset;
         if self.all == 0 {
@@ -160,6 +171,8 @@ impl Came {
         self.all < AT_ONCE
     }
 
+    /// Prints the event `records_consumed`. Its outer count includes records beyond `--max-messages`; that of the
+    /// partition does not.
     fn tell(&self) {
         let partition = Json::of([
             ("topic", Json::text(self.topic.as_str())),
@@ -207,6 +220,7 @@ fn tell_of(change: Change) {
     say(event(name, [("partitions", Json::List(partitions.collect()))]));
 }
 
+/// Prints the event `offsets_committed`, also for a failed commit. The offset is that of the next record to read.
 fn tell_of_commit(committed: Result<Vec<Position>, Failure>, came: &Came) {
     let offset = Json::of([
         ("topic", Json::text(came.topic.as_str())),

@@ -1,4 +1,7 @@
 //! `kafka-verifiable-producer`: sends numbers as records, and prints the result of each as JSON.
+//!
+//! The mark of each record is its number. Key and value follow from that number, so they can be printed on delivery
+//! without being kept.
 
 use crate::tools::commands::Arguments;
 use crate::tools::ended::Ended;
@@ -29,7 +32,9 @@ const NUMBERS: &[(&str, &str)] = &[
 /// How the key and value of a record are made from its number.
 #[derive(Clone, Copy)]
 struct Form {
+    /// With `--value-prefix`, values look like `prefix.number`.
     prefix: Option<i32>,
+    /// With `--repeating-keys`, keys count from 0 to below this number and start again. Otherwise keys are null.
     repeating: Option<u64>,
 }
 
@@ -46,7 +51,7 @@ impl Form {
     }
 }
 
-/// Builds an event. Each event is printed as one line.
+/// Builds an event: a JSON object with the current time, the name and these fields. Each event is printed as one line.
 pub fn event<const N: usize>(name: &str, fields: [(&str, Json); N]) -> Json {
     let first = [("timestamp", Json::number(system::date())), ("name", Json::text(name))];
     let all = first.into_iter().chain(fields);
@@ -60,6 +65,8 @@ struct Counted {
     acked: AtomicU64,
 }
 
+/// Sends until `--max-messages` is reached or a signal arrives. Then waits for the records on their way, and prints the
+/// totals as the event `tool_data`.
 pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     if words.is_empty() {
         return Err(Ended::told(HELP.trim_end()));
@@ -98,6 +105,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     number.map_or(Ok(()), |number| Err(Ended::with(ended::by_signal(number))))
 }
 
+/// Sends `--max-messages` records, or sends forever if that is negative. Does not wait for the acknowledgements.
 async fn send_all(producer: &Producer, arguments: &Arguments, form: Form, counted: &Counted) {
     let most: i64 = arguments.number("--max-messages").unwrap_or(-1);
     let most = u64::try_from(most).unwrap_or(u64::MAX);
@@ -119,6 +127,7 @@ async fn send_all(producer: &Producer, arguments: &Arguments, form: Form, counte
         };
         create_time = create_time.map(|time| time + now - began);
         counted.sent.fetch_add(1, Ordering::Relaxed);
+        // A record that the producer does not even accept is reported like a failed delivery.
         if let Err(failure) = producer.send(&record).await {
             let lost = Delivery {
                 topic,
@@ -132,6 +141,7 @@ async fn send_all(producer: &Producer, arguments: &Arguments, form: Form, counte
     }
 }
 
+/// Prints an event for each record of a batch that was acknowledged or has failed.
 fn tell(form: Form, counted: &Counted, delivery: &Delivery<'_>) {
     for (number, place) in delivery.marks.iter().zip(0..) {
         let key = form.key(*number).map_or(Json::Null, Json::Text);
@@ -170,6 +180,7 @@ fn tell(form: Form, counted: &Counted, delivery: &Delivery<'_>) {
     }
 }
 
+/// Builds the producer's settings. The properties file wins over `--acks`, and may also turn retries on.
 fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     let mut given = Properties::new();
     let acks = arguments.text("--acks").unwrap_or("-1");

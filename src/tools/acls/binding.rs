@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fmt::Display;
 
-/// The resources that an entry applies to, with the protocol's codes.
+/// The resources that an entry applies to. The types are kept as the protocol's codes, so that values of a newer
+/// cluster can be held, too.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pattern {
+    /// How the name is matched: literally or as a prefix. In filters it may also be ANY or MATCH.
     pub resource_type: i8,
     pub name: String,
     pub pattern_type: i8,
 }
 
-/// Principal, host, operation and permission of an entry.
+/// Principal, host, operation and permission of an entry. The last two are the protocol's codes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     pub principal: String,

@@ -1,4 +1,7 @@
 //! `kafka-acls`: lists, adds and removes access control lists.
+//!
+//! `wanted.rs` turns the options into resources and entries, `binding.rs` prints them, and this file sends the
+//! requests.
 
 mod binding;
 mod wanted;
@@ -21,7 +24,8 @@ use std::io;
 use std::io::IsTerminal;
 
 const PURPOSE: &str = "This tool helps to manage acls on kafka.";
-/// Java's message if there is no terminal to ask for confirmation.
+/// The error that Kafka's tool prints if there is no terminal to ask for confirmation: the message of a
+/// `NullPointerException`.
 const NOBODY_THERE: &str =
     "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
 
@@ -53,7 +57,7 @@ fn open(options: &Options) -> Result<Client, Ended> {
     }
 }
 
-/// Kafka's tool prints this error to standard output, like its results.
+/// Adds the prefix with which Kafka's tool reports errors. It prints them to standard output, like its results.
 fn executing(wrong: Ended) -> Ended {
     Ended::failed_openly(format!("Error while executing ACL command: {}", wrong.into_text()))
 }
@@ -62,6 +66,7 @@ fn refused(failure: Failure) -> Ended {
     executing(Ended::failed(thrown::exception(&failure)))
 }
 
+/// Creates the entries, one resource at a time. Entries that already exist are reported and not sent again.
 async fn add(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let pattern_type = wanted::pattern_type(options).map_err(executing)?;
     if matches!(pattern_type, PatternType::Any | PatternType::Match) {
@@ -114,6 +119,8 @@ async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     results.try_for_each(|result| Failure::check(result.error_code, result.error_message.as_deref()))
 }
 
+/// Deletes the entries, one resource at a time. The user must confirm each resource unless `--force` is given. A
+/// refusal skips only that resource.
 async fn remove(client: &mut Client, options: &Options) -> Result<(), Ended> {
     for (pattern, entries) in wanted::lists(options)? {
         let question = if entries.is_empty() {
@@ -131,6 +138,8 @@ async fn remove(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Asks the user, and returns whether the answer is `y`. Fails without a terminal, as Kafka's tool does, so scripts
+/// need `--force`.
 fn confirms(question: &str) -> Result<bool, Ended> {
     say(question);
     if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
@@ -142,6 +151,7 @@ fn confirms(question: &str) -> Result<bool, Ended> {
     Ok(answer.trim_end_matches(['\r', '\n']).eq_ignore_ascii_case("y"))
 }
 
+/// Deletes these entries from the resources that match the pattern. Without entries, deletes all of their entries.
 async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Failure> {
     let all = DeleteAclsFilter {
         resource_type_filter: pattern.resource_type,
@@ -166,12 +176,14 @@ async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     let answer: DeleteAclsResponse = client.ask("deleteAcls", To::Anyone, &request).await?;
     for result in &answer.filter_results {
         Failure::check(result.error_code, result.error_message.as_deref())?;
+        // Besides the filter as a whole, each entry that it matched has an error code.
         let mut removed = result.matching_acls.iter();
         removed.try_for_each(|acl| Failure::check(acl.error_code, acl.error_message.as_deref()))?;
     }
     Ok(())
 }
 
+/// Prints the entries of the named resources, or of all. With `--principal`, prints a separate list for each principal.
 async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let patterns = wanted::patterns(options).map_err(executing)?;
     let mut principals = options.principals("principal").map_err(executing)?;

@@ -12,6 +12,7 @@ const ANY_HOST: &str = "*";
 /// Code for operation names that do not exist.
 const UNKNOWN: i8 = 0;
 
+/// Checks that the options can be combined, and reports the first mistake.
 pub fn check(options: &Options) -> Result<(), Ended> {
     let has = |name| options.has(name);
     match (has("bootstrap-server"), has("bootstrap-controller")) {
@@ -53,11 +54,14 @@ pub fn check(options: &Options) -> Result<(), Ended> {
     Err(options.usage(wrong))
 }
 
+/// Whether the resources suit `--consumer`. It needs a topic and a group, and allows a cluster or a transactional id
+/// only together with `--producer`.
 fn consumes(options: &Options) -> bool {
     let has_others = options.has("cluster") || options.has("transactional-id");
     options.has("topic") && options.has("group") && (options.has("producer") || !has_others)
 }
 
+/// Reads `--resource-pattern-type`, in upper or lower case. The default is LITERAL.
 pub fn pattern_type(options: &Options) -> Result<PatternType, Ended> {
     let Some(text) = options.text("resource-pattern-type")? else {
         return Ok(PatternType::Literal);
@@ -99,12 +103,14 @@ pub fn patterns(options: &Options) -> Result<BTreeSet<Pattern>, Ended> {
         })
     });
     let mut patterns: BTreeSet<Pattern> = named.collect();
+    // `--idempotent` is a right on the cluster, too. The cluster has only a literal name.
     if pattern_type == PatternType::Literal && (options.has("cluster") || options.has("idempotent")) {
         patterns.insert(cluster());
     }
     Ok(patterns)
 }
 
+/// The cluster as a resource. Its name is fixed, and does not depend on the cluster id.
 fn cluster() -> Pattern {
     Pattern {
         resource_type: ResourceType::Cluster.code(),
@@ -133,6 +139,8 @@ pub fn lists(options: &Options) -> Result<Lists, Ended> {
         lists.extend(patterns.into_iter().map(|pattern| (pattern, entries.clone())));
     }
     use Operation::*;
+    // `--producer` and `--consumer` are shorthands for the operations that such a client needs on each type of
+    // resource.
     let producing: &[(ResourceType, &[Operation])] = &[
         (ResourceType::Topic, &[Write, Describe, Create]),
         (ResourceType::TransactionalId, &[Write, Describe]),
@@ -170,6 +178,7 @@ fn operation(name: &str) -> i8 {
     found.map_or(UNKNOWN, |found| found.code())
 }
 
+/// Returns an entry for each combination of principal, host and operation, both for ALLOW and for DENY.
 fn entries(options: &Options, operations: &[i8]) -> Result<BTreeSet<Entry>, Ended> {
     let mut entries = BTreeSet::new();
     let sides = [
@@ -197,6 +206,7 @@ fn entries(options: &Options, operations: &[i8]) -> Result<BTreeSet<Entry>, Ende
     Ok(entries)
 }
 
+/// Refuses operations that do not exist for the type of their resource, such as WRITE on a group.
 fn check_operations(options: &Options, lists: &Lists) -> Result<(), Ended> {
     for (pattern, entries) in lists {
         let Some(kind) = ResourceType::from_code(pattern.resource_type) else {

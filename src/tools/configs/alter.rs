@@ -20,10 +20,14 @@ const DELETE: i8 = 1;
 
 /// Changes to the configs of an entity.
 pub struct Changes {
+    /// Keys to set, with their new values.
     pub added: Properties,
+    /// Keys to delete, so that their defaults apply again.
     pub deleted: Vec<String>,
 }
 
+/// Applies `--add-config`, `--add-config-file` and `--delete-config`. `entities` must have passed `Entities::check`,
+/// which guarantees a type and a name.
 pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), Wrong> {
     let changes = Changes::read(options)?;
     let (kind, name) = (entities.types[0].as_str(), entities.names[0].as_str());
@@ -47,6 +51,7 @@ pub async fn run(client: &mut Client, options: &Options, entities: &Entities) ->
 }
 
 impl Changes {
+    /// Reads the changes from the options, and checks that the keys to add have only legal characters.
     fn read(options: &Options) -> Result<Changes, Wrong> {
         let mut added = Properties::new();
         if let Some(file) = options.text("add-config-file")? {
@@ -76,9 +81,11 @@ impl Changes {
     }
 }
 
-/// Splits a text like `a=1,b=[2,3]` into keys and values.
+/// Splits a text like `a=1,b=[2,3]` into keys and values. Brackets protect commas and are removed. Returns `None` if an
+/// entry is not `key=value`.
 fn pairs(text: &str) -> Option<Vec<(String, String)>> {
     let mut entries = outside_brackets(text, ',');
+    // Like Java's `split`, drop empty parts at the end.
     while entries.last().is_some_and(|last| last.is_empty()) && entries.len() > 1 {
         entries.pop();
     }
@@ -89,7 +96,8 @@ fn pairs(text: &str) -> Option<Vec<(String, String)>> {
     pairs.collect()
 }
 
-/// Splits a text at the separators outside of brackets. Those are the ones after which no bracket closes before another opens.
+/// Splits a text at the separators outside of brackets. A separator counts as inside if the next bracket after it is a
+/// closing one.
 fn outside_brackets(text: &str, separator: char) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut from = 0;
@@ -107,6 +115,7 @@ fn outside_brackets(text: &str, separator: char) -> Vec<&str> {
     parts
 }
 
+/// Refuses changes to loggers that the broker does not have.
 async fn check_loggers(client: &mut Client, name: &str, changes: &Changes) -> Result<(), Wrong> {
     let known = configs(client, LOGGERS, name, true).await?;
     let all = changes.deleted.iter().chain(changes.added.keys());
@@ -119,7 +128,8 @@ async fn check_loggers(client: &mut Client, name: &str, changes: &Changes) -> Re
     }
 }
 
-/// Changes the configs of a topic, a broker or another resource.
+/// Changes the configs of a topic, a broker or another resource with IncrementalAlterConfigs, so all other configs keep
+/// their values. An empty name means the defaults for all brokers.
 pub async fn alter(client: &mut Client, kind: &str, name: &str, changes: &Changes) -> Result<(), Failure> {
     let deleted = changes.deleted.iter().map(|key| AlterableConfig {
         name: key.as_str().into(),

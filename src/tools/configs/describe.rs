@@ -15,6 +15,7 @@ use ottla_schema::describe_configs_response::{DescribeConfigsResourceResult, Des
 use ottla_schema::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_schema::list_config_resources_response::ListConfigResourcesResponse;
 
+/// Prints quotas for users, clients and addresses, also SCRAM credentials for users, and configs for all other types.
 pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), Wrong> {
     let kind = entities.types[0].as_str();
     match kind {
@@ -27,7 +28,8 @@ pub async fn run(client: &mut Client, options: &Options, entities: &Entities) ->
     }
 }
 
-/// Code of an entity type in the protocol.
+/// Returns the protocol's resource type for an entity type. 32 stands for groups; users, clients and addresses have no
+/// resource type.
 pub fn number_of(kind: &str) -> i8 {
     match kind {
         TOPICS => 2,
@@ -43,6 +45,7 @@ pub fn singular(kind: &str) -> &str {
     kind.get(..kind.len().saturating_sub(1)).unwrap_or(kind)
 }
 
+/// Prints the configs of one entity, or of all entities of the type. Without `all`, prints only their dynamic configs.
 async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: bool) -> Result<(), Wrong> {
     let names = match name {
         Some(name) if all => vec![name.clone()],
@@ -50,6 +53,7 @@ async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: 
             if kind == TOPICS {
                 check_topic_name(name).map_err(mistaken)?;
             }
+            // Check that the entity exists, so that a mistyped name is not shown as an entity without configs.
             if !known(client, kind).await?.contains(name) {
                 let kind = singular(kind);
                 say(format_args!(
@@ -103,6 +107,7 @@ async fn known(client: &mut Client, kind: &str) -> Result<Vec<String>, Wrong> {
         }
         METRICS => with_configs(client, kind).await?,
         _ => {
+            // Groups: those that exist, and those that only have configs so far.
             let groups = client.groups(&[], &[]).await?;
             let mut names: Vec<String> = groups.into_keys().collect();
             match with_configs(client, kind).await {
@@ -161,7 +166,8 @@ pub async fn configs(
     let answer: DescribeConfigsResponse = client.ask("describeConfigs", who(kind, name), &request).await?;
     let found = answer.results.into_iter().next().unwrap_or_default();
     Failure::check(found.error_code, found.error_message.as_deref())?;
-    // Code of the config source that stands for a value of the entity itself.
+    // Only entries from this config source were set for the entity itself. `topic_configs::SOURCES` has the names of
+    // the codes. Loggers are not filtered.
     let own = match kind {
         TOPICS => Some(1),
         BROKERS if name.is_empty() => Some(3),

@@ -1,9 +1,13 @@
 //! Finds the entities in a command line of `kafka-configs`, and checks that its options can be combined.
+//!
+//! An entity is what configs belong to. It is selected either by `--entity-type` with `--entity-name` or
+//! `--entity-default`, or by a shorthand like `--topic NAME` or `--user-defaults`.
 
 use crate::tools::configs::{Wrong, mistaken};
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
 
+// The values of `--entity-type`.
 pub const TOPICS: &str = "topics";
 pub const CLIENTS: &str = "clients";
 pub const USERS: &str = "users";
@@ -12,7 +16,7 @@ pub const LOGGERS: &str = "broker-loggers";
 pub const IPS: &str = "ips";
 pub const METRICS: &str = "client-metrics";
 pub const GROUPS: &str = "groups";
-/// In the order in which Kafka's tool lists them.
+/// All entity types, in the order in which Kafka's tool lists them in its error message.
 const TYPES: [&str; 8] = [TOPICS, CLIENTS, USERS, BROKERS, IPS, METRICS, GROUPS, LOGGERS];
 
 /// Options that name an entity, and its type.
@@ -37,11 +41,13 @@ const DEFAULTS: [(&str, &str); 4] = [
 /// The entities that the command line selects. Only a user and a client can be combined.
 pub struct Entities {
     pub types: Vec<String>,
-    /// An empty name means the defaults of its type.
+    /// The name for the type at the same index. An empty name means the defaults of that type. With `--describe`, a
+    /// missing name means all entities.
     pub names: Vec<String>,
 }
 
 impl Entities {
+    /// Collects types and names without checking them; `check` does that.
     pub fn read(options: &Options) -> Result<Entities, Ended> {
         let mut types: Vec<String> = options.texts("entity-type").into_iter().map(str::to_owned).collect();
         let given = options.mixed(&["entity-name", "entity-default"]);
@@ -70,6 +76,8 @@ impl Entities {
         self.names.iter().any(|name| !name.is_empty())
     }
 
+    /// Reports the first mistake in the command line. Afterwards there is at least one type, and with `--alter` a name
+    /// for each type. It is async because it resolves the host names of `ips`.
     pub async fn check(&self, options: &Options) -> Result<(), Wrong> {
         if options.has("alter") == options.has("describe") {
             return Err(options
@@ -86,6 +94,7 @@ impl Entities {
         }
     }
 
+    /// Checks that there is one known type, or the pair of users and clients.
     fn check_types(&self, options: &Options) -> Result<(), Wrong> {
         let types = &self.types;
         let again = |index: &usize| types[..*index].contains(&types[*index]);
@@ -122,6 +131,8 @@ impl Entities {
         }
     }
 
+    /// Checks that only one way of naming entities is used, that brokers are named by their ids, and that addresses can
+    /// be resolved.
     async fn check_names(&self, options: &Options) -> Result<(), Wrong> {
         let general = ["entity-name", "entity-type", "entity-default"]
             .iter()
@@ -153,6 +164,7 @@ impl Entities {
         Ok(())
     }
 
+    /// Whether one of the types has a default entity that `--entity-default` can select.
     fn has_defaults(&self) -> bool {
         [USERS, CLIENTS, BROKERS, IPS].iter().any(|kind| self.has(kind))
     }
@@ -172,6 +184,7 @@ impl Entities {
         }
     }
 
+    /// Checks that `--alter` has an entity for each type, and something to change.
     fn check_alter(&self, options: &Options) -> Result<(), Wrong> {
         let nobody = self.names.is_empty();
         if self.has_defaults() && nobody {

@@ -1,4 +1,7 @@
 //! `kafka-configs`: describes and changes the configs of topics, brokers, clients, users, groups and others.
+//!
+//! Three pairs of APIs are behind this one tool: those for configs (`describe.rs`, `alter.rs`), for client quotas
+//! (`quotas.rs`) and for SCRAM credentials (`users.rs`). The entity type (`entities.rs`) decides which are used.
 
 pub mod alter;
 mod describe;
@@ -17,6 +20,7 @@ const PURPOSE: &str = "This tool helps to manipulate and describe entity config 
 
 /// Why the tool ends early.
 pub enum Wrong {
+    /// An error that is printed as it is.
     Ended(Ended),
     /// An error that Kafka's tool reports together with the command line.
     Unforeseen(String),

@@ -1,4 +1,7 @@
 //! Quotas of users, clients and addresses in `kafka-configs`.
+//!
+//! A quota belongs to a user, a client id, a pair of both, or an IP address. Each of them also has a default entity,
+//! whose quota applies where no other is set. The requests are those of KIP-546.
 
 use crate::tools::configs::alter::Changes;
 use crate::tools::configs::entities::{CLIENTS, Entities, IPS, USERS};
@@ -32,6 +35,7 @@ fn in_protocol(kind: &str) -> &'static str {
         .map_or("", |(_, name, _)| name)
 }
 
+/// Prints one line for each entity that has quotas and matches the command line.
 pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wrong> {
     let mut entries = find(client, entities).await?;
     java_order::sort_quotas(&mut entries);
@@ -56,6 +60,8 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wr
     Ok(())
 }
 
+/// Fetches the quotas of the entities. The filter is strict: asking for a user does not return the quotas of that user
+/// combined with a client id.
 async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>, Wrong> {
     if entities.names.len() > entities.types.len() {
         return Err(mistaken("More entity names specified than entity types"));
@@ -81,6 +87,7 @@ async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>
     Ok(answer.entries.unwrap_or_default())
 }
 
+/// Like `alter`, but accepts only `connection_creation_rate`, the one quota that addresses have.
 pub async fn alter_ip(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
     let all = changes.added.keys().chain(&changes.deleted);
     let unknown: Vec<&str> = all
@@ -96,6 +103,7 @@ pub async fn alter_ip(client: &mut Client, entities: &Entities, changes: &Change
     alter(client, entities, changes).await
 }
 
+/// Sets and removes quotas. Removing a quota that is not set is an error, so the current ones are fetched first.
 pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
     let old = find(client, entities).await?.into_iter().next().unwrap_or_default();
     let unknown = changes
@@ -121,6 +129,7 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
         value: 0.0,
         remove: true,
     }));
+    // In the protocol, the default entity has a null name.
     let entity = entities
         .types
         .iter()

@@ -12,6 +12,7 @@ use ottla_schema::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 
+/// The quota keys of users and clients.
 const QUOTAS: [&str; 4] = [
     "consumer_byte_rate",
     "controller_mutation_rate",
@@ -21,6 +22,8 @@ const QUOTAS: [&str; 4] = [
 /// Kafka accepts no SCRAM credentials with fewer iterations.
 const LEAST_ITERATIONS: i32 = 4096;
 
+/// Prints the mechanisms and iterations of users' SCRAM credentials. Prints nothing for clients and for the default
+/// user, which have none.
 pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wrong> {
     if entities.has(CLIENTS) || entities.names.iter().any(String::is_empty) {
         return Ok(());
@@ -51,6 +54,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wr
     Ok(())
 }
 
+/// Changes either quotas or SCRAM credentials. One command cannot change both.
 pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
     check(entities, changes)?;
     let quota = |key: &String| QUOTAS.contains(&key.as_str());
@@ -61,6 +65,8 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
     }
 }
 
+/// Checks that all keys are quotas, or that all are SCRAM mechanisms of a named user. `Set` and `ArrayBuffer` in the
+/// messages are the names of Scala's collections, which Kafka's tool prints.
 fn check(entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
     let quota = |key: &str| QUOTAS.contains(&key);
     let scram = |key: &str| Mechanism::from_name(key).is_some();
@@ -118,6 +124,7 @@ fn check(entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
     }
 }
 
+/// Sets and deletes a user's SCRAM credentials with one request. The keys in `changes` are the names of mechanisms.
 async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -> Result<(), Wrong> {
     let deletions = changes.deleted.iter().filter_map(|key| Mechanism::from_name(key));
     let deletions = deletions.map(|mechanism| ScramCredentialDeletion {
@@ -137,7 +144,8 @@ async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -
     Ok(scram_users::alter(client, &request).await?)
 }
 
-/// Reads credentials like `iterations=8192,password=secret`.
+/// Reads credentials like `iterations=8192,password=secret`. The iterations may be left out or be -1 for the default.
+/// Everything after `password=` is the password.
 fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCredentialUpsertion, Wrong> {
     let invalid = || mistaken(format!("Invalid credential property {}={text}", mechanism.constant()));
     let (iterations, rest) = match text.strip_prefix("iterations=").and_then(|rest| rest.split_once(',')) {

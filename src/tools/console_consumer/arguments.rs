@@ -1,4 +1,5 @@
-//! Reads the command line of the console consumer. The order of the checks is that of Kafka's tool, so both report the same mistake.
+//! Reads the command line of the console consumer. The order of the checks is that of Kafka's tool, so both report the
+//! same mistake.
 
 use crate::tools::console_consumer::formatter::Formatter;
 use crate::tools::ended::Ended;
@@ -19,13 +20,18 @@ pub struct ConsumerOptions {
     servers: String,
     properties: Properties,
     pub topic: Option<String>,
+    /// Pattern for whole topic names (`--include`). It is used only if `topic` is `None`.
     pub include: Regex,
+    /// The only partition to read. If it is set, the consumer joins no group.
     pub partition: Option<i32>,
+    /// Where to begin in `partition`. Members of a group use the committed offsets and `auto.offset.reset` instead.
     pub start: Start,
     /// The consumer stops if no record arrives for this long (`--timeout-ms`).
     pub patience: Option<Duration>,
     pub formatter: Formatter,
+    /// Whether a record that cannot be formatted is skipped instead of ending the tool (`--skip-message-on-error`).
     pub skips_errors: bool,
+    /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
     pub tells_events: bool,
 }
 
@@ -102,6 +108,8 @@ fn renamed<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
     old
 }
 
+/// Builds the consumer's properties. `--command-property` wins over the file in `--command-config`. Without a group id,
+/// a random one is made up.
 fn consumer_properties(options: &Options, has_partition: bool) -> Result<Properties, Ended> {
     let either = |old, new| if options.has(old) { old } else { new };
     let file = match options.text(either("consumer.config", "command-config"))? {
@@ -174,6 +182,7 @@ fn group(options: &Options, properties: [&Properties; 2]) -> Result<Option<Strin
     Ok(groups.first().map(|group| (*group).to_owned()))
 }
 
+/// Reads `--offset`: `earliest`, `latest` or a number. Without it, `--from-beginning` decides.
 fn start(options: &Options) -> Result<Start, Ended> {
     let Some(text) = options.text("offset")? else {
         return Ok(if options.has("from-beginning") {
@@ -194,6 +203,8 @@ fn start(options: &Options) -> Result<Start, Ended> {
     }
 }
 
+/// Creates the formatter. `--formatter-property` wins over the deserializer options, and these win over the file in
+/// `--formatter-config`.
 fn formatter(options: &Options) -> Result<Formatter, Ended> {
     let class = options.text("formatter")?;
     if let Some(unknown) = class.filter(|class| !Formatter::is_known(class)) {

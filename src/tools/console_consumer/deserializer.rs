@@ -1,4 +1,7 @@
 //! Kafka's deserializers: decode bytes and return the text that Java would print for the value.
+//!
+//! They are chosen by their full class name, as with `--value-deserializer`. Only the classes in `KNOWN` exist here,
+//! because no Java code can be loaded. Numbers are big-endian.
 
 use crate::tools::log_error;
 use ottla_base::config::value::java_double;
@@ -20,6 +23,7 @@ pub enum Deserializer {
     Uuid,
 }
 
+/// The class names, without the package and without the ending `Deserializer`.
 const KNOWN: &[(&str, Deserializer)] = &[
     ("String", Deserializer::String),
     ("Bytes", Deserializer::Bytes),

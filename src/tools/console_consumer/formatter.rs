@@ -1,4 +1,7 @@
 //! Prints records like the `MessageFormatter` classes of Kafka's tool.
+//!
+//! The default formatter prints the parts of a record as text. The others decode one kind of record from an internal
+//! topic: committed offsets, group metadata, share groups or transactions.
 
 use crate::tools::console_consumer::deserializer::Deserializer;
 use crate::tools::internal;
@@ -18,7 +21,9 @@ const SHARE_GROUPS: &[i16] = &[10, 11, 12, 13, 14, 15];
 
 /// How records are printed.
 pub enum Formatter {
+    /// The default: the chosen parts of each record on one line.
     Fields(Box<Fields>),
+    /// `NoOpMessageFormatter`: records are only counted.
     Nothing,
     /// Records of an internal topic as JSON. If types are listed, other records are skipped.
     Internal(internal::Topic, &'static [i16]),
@@ -38,7 +43,8 @@ impl From<io::Error> for Problem {
     }
 }
 
-/// Which parts of a record are printed, and the separators.
+/// Which parts of a record are printed (`print.timestamp` and so on), and how. The parts appear in the order of these
+/// fields.
 pub struct Fields {
     timestamp: bool,
     partition: bool,
@@ -48,16 +54,21 @@ pub struct Fields {
     headers: bool,
     key: bool,
     value: bool,
+    /// Printed between any two parts, not only after the key.
     key_separator: Vec<u8>,
     line_separator: Vec<u8>,
     headers_separator: Vec<u8>,
+    /// Stands in for a null key, value or header value (`null.literal`). It goes through the deserializer like real
+    /// bytes.
     null: Vec<u8>,
+    /// Without a deserializer, the bytes are written unchanged.
     key_deserializer: Option<Deserializer>,
     value_deserializer: Option<Deserializer>,
     headers_deserializer: Option<Deserializer>,
 }
 
 impl Formatter {
+    /// Whether this is the full name of a formatter class that is imitated here. Users' own classes cannot be loaded.
     pub fn is_known(class: &str) -> bool {
         let name = class
             .strip_prefix(PACKAGE)
@@ -74,6 +85,8 @@ impl Formatter {
         name.is_some_and(|name| known.contains(&name))
     }
 
+    /// Creates the formatter for a class that `is_known` accepts, or the default one for `None`. `given` contains the
+    /// formatter properties.
     pub fn new(class: Option<&str>, given: &Properties) -> Formatter {
         let name = class.and_then(|class| class.strip_prefix(PACKAGE)).unwrap_or_default();
         match name.trim_end_matches("MessageFormatter") {
@@ -86,6 +99,7 @@ impl Formatter {
         }
     }
 
+    /// Writes a record. The formatters for internal topics skip records without a key, and those of other types.
     pub fn write(&self, arrived: &Arrived<'_>, output: &mut impl Write) -> Result<(), Problem> {
         match self {
             Formatter::Nothing => Ok(()),
@@ -108,6 +122,7 @@ impl Formatter {
     }
 }
 
+/// Converts a record of an internal topic to JSON. Returns `None` if its type is unknown or not among `kinds`.
 fn internal(topic: internal::Topic, kinds: &[i16], key: &[u8], value: Option<&[u8]>) -> Result<Option<Json>, String> {
     let Internal::Known { kind, key, value } = internal::read(topic, key, value)? else {
         return Ok(None);
@@ -150,6 +165,7 @@ impl Fields {
         }
     }
 
+    /// Writes the chosen parts. The last one is followed by the line separator, all others by the key separator.
     fn write(&self, arrived: &Arrived<'_>, output: &mut impl Write) -> Result<(), Problem> {
         let record = &arrived.record;
         let wanted = [
@@ -185,6 +201,7 @@ impl Fields {
         Ok(())
     }
 
+    /// Writes the headers as `key:value`, or `NO_HEADERS` if there are none.
     fn write_headers(&self, arrived: &Arrived<'_>, output: &mut impl Write) -> Result<(), Problem> {
         if arrived.record.header_count == 0 {
             output.write_all(b"NO_HEADERS")?;

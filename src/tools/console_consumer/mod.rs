@@ -1,4 +1,6 @@
 //! `kafka-console-consumer`: prints the records of topics.
+//!
+//! `arguments.rs` reads the options, `formatter.rs` turns a record into text, and this file polls the consumer.
 
 mod arguments;
 mod deserializer;
@@ -16,8 +18,10 @@ use std::io;
 use std::io::{BufWriter, Write};
 use std::time::Duration;
 
+/// The Java class that log lines name as their source.
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 
+/// A hint that members of classic groups print to standard error.
 const NEW_PROTOCOL: &str = "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. \
                             See https://kafka.apache.org/documentation/#consumer_rebalance_protocol";
 
@@ -27,6 +31,8 @@ const BUFFER: usize = 256 << 10;
 /// Time limit for the next record if the user sets none: 100 years.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+/// Prints records until `--max-messages`, `--timeout-ms`, an error or a signal ends the tool. Then closes the consumer
+/// and prints the number of records to standard error.
 pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     let options = Options::parse_or_explain(arguments::HELP, &words)?;
     let wanted = ConsumerOptions::read(&options)?;
@@ -67,6 +73,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     if wanted.tells_events {
         say("shutdown_complete");
     }
+    // The exit code of a signal wins over any other.
     match signal.map(ended::by_signal).or(printing.ended) {
         None | Some(0) => Ok(()),
         Some(code) => Err(Ended::with(code)),
@@ -80,15 +87,18 @@ fn processed(count: u64) -> String {
 /// The state of the tool while it prints records.
 struct Printing<'w> {
     wanted: &'w ConsumerOptions,
+    /// Number of records after which to stop. It is `None` if `--max-messages` is missing or negative.
     most: Option<u64>,
     output: BufWriter<io::Stdout>,
+    /// Number of records so far, including those that were skipped because of an error.
     count: u64,
     /// The exit code. It is set once there is a reason to stop.
     ended: Option<u8>,
 }
 
 impl Printing<'_> {
-    /// Prints records until there are enough, no more arrive in time, or a signal ends the tool. Returns the number of that signal.
+    /// Prints records until there are enough, no more arrive in time, or a signal ends the tool. Returns the number of
+    /// that signal.
     async fn run(&mut self, consumer: &mut Consumer) -> Option<u8> {
         let signal = match system::stop_signal() {
             Ok(signal) => signal,
@@ -110,6 +120,7 @@ impl Printing<'_> {
                 number = &mut signal => return Some(number),
             };
             match polled {
+                // No record has arrived within `--timeout-ms`.
                 Ok(0) => self.stop_for(&"org.apache.kafka.common.errors.TimeoutException"),
                 Ok(_) if self.output.flush().is_err() => self.output_is_closed(),
                 Ok(_) => {}
@@ -119,6 +130,7 @@ impl Printing<'_> {
         None
     }
 
+    /// Logs an error of the consumer, or the end of `--timeout-ms`, and stops. The exit code is still 0.
     fn stop_for(&mut self, reason: &dyn std::fmt::Display) {
         log_error(
             LOGGER,

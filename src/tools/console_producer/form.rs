@@ -1,4 +1,7 @@
 //! Splits an input line into headers, key and value.
+//!
+//! With the default separators, a full line is `h1:v1,h2:v2`, a tab, the key, a tab, and the value. Headers and key are
+//! expected only if `parse.headers` and `parse.key` are set.
 
 use crate::tools::ended::Ended;
 use ottla_base::config::Properties;
@@ -10,10 +13,15 @@ pub struct Form {
     parses_key: bool,
     key_separator: String,
     parses_headers: bool,
+    /// Ends the whole list of headers.
     headers_delimiter: String,
+    /// Separates one header from the next. Unlike the other separators, it is a regular expression.
     header_separator: Regex,
+    /// Separates the key of a header from its value.
     header_key_separator: String,
+    /// Whether a missing separator is tolerated (`ignore.error`). The part is then null.
     ignores_errors: bool,
+    /// Text that stands for null (`null.marker`). Without it, no text does.
     null: Option<String>,
 }
 
@@ -68,6 +76,7 @@ impl Form {
         differ(null, "null.marker", key, "headers.key.separator")
     }
 
+    /// Splits a line. `number` is its line number, for error messages.
     pub fn split<'a>(&self, line: &'a str, number: u64) -> Result<Parts<'a>, Ended> {
         let missing = |what: &str| Ended::failed(format!("No {what} found on line number {number}: '{line}'"));
         let part = |wanted: bool, rest: &'a str, separator: &str, what: &str| match rest.split_once(separator) {
@@ -96,6 +105,7 @@ impl Form {
         (!self.is_null(text)).then_some(text.as_bytes())
     }
 
+    /// Splits the list of headers. With `ignore.error`, a header without a separator is a key with a null value.
     fn headers<'a>(&self, headers: &'a str, number: u64) -> Result<Vec<RecordHeader<'a>>, Ended> {
         let mut pairs: Vec<&str> = self.header_separator.split(headers).collect();
         // Like Java's `split`, drop empty parts at the end, but keep the first part.

@@ -8,8 +8,8 @@ use std::io::{BufRead, ErrorKind};
 pub struct Lines<R> {
     input: R,
     line: Vec<u8>,
-    /// Whether the last line ended with `\r`. A `\n` after it belongs to the same line end and is skipped with the next line. Waiting
-    /// for it would delay a line that a user has typed.
+    /// Whether the last line ended with `\r`. A `\n` after it belongs to the same line end and is skipped with the next
+    /// line. Waiting for it would delay a line that a user has typed.
     is_after_return: bool,
     /// Maximum length of a line in bytes. The rest is dropped, because no broker accepts such a large record.
     limit: usize,
@@ -28,6 +28,7 @@ impl<R: BufRead> Lines<R> {
     /// Returns the next line, or `None` at the end of the input. Invalid UTF-8 is replaced.
     pub fn next(&mut self) -> io::Result<Option<Cow<'_, str>>> {
         self.line.clear();
+        // Tells an empty line from the end of the input.
         let mut has_begun = false;
         loop {
             let read = match self.input.fill_buf() {
@@ -60,6 +61,8 @@ impl<R: BufRead> Lines<R> {
 /// Number of bytes that are checked at once, which is several times faster than one by one.
 const STEP: usize = 32;
 
+/// Returns the position of the first `\n` or `\r`. Whole pieces are tested without branches, so that the compiler can
+/// use vector instructions.
 fn find_end(bytes: &[u8]) -> Option<usize> {
     let is_end = |byte: &u8| (*byte == b'\n') | (*byte == b'\r');
     let has_end = |piece: &[u8]| piece.iter().fold(false, |found, byte| found | is_end(byte));

@@ -1,4 +1,7 @@
 //! `kafka-console-producer`: sends each line of its input as a record.
+//!
+//! `lines.rs` splits the input into lines, and `form.rs` splits a line into headers, key and value. Without `--sync`, a
+//! record that cannot be delivered is only logged, and the exit code stays 0.
 
 mod form;
 mod lines;
@@ -28,10 +31,11 @@ const READER: &str = "org.apache.kafka.tools.LineMessageReader";
 /// Size of the input buffer.
 const BUFFER: usize = 256 << 10;
 
-/// A line may be longer than the largest request by this much, because it also contains separators.
+/// How many bytes a line may be longer than `max.request.size`, because it also contains separators.
 const MARGIN: usize = 64 << 10;
 
-/// Options, the producer properties that they set, and the defaults.
+/// Options, the producer properties that they set, and the tool's defaults, some of which differ from the producer's
+/// own. If two options set the same property, the later entry wins.
 const MERGED: &[(&str, &str, &str)] = &[
     ("timeout", "linger.ms", "1000"),
     ("request-required-acks", "acks", "-1"),
@@ -68,6 +72,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         settings.max_request_size.saturating_add(MARGIN),
     );
     let is_sync = options.has("sync");
+    // With `--sync`, the callback leaves a failure here for `send_all`. Otherwise it logs each lost record itself.
     let last_failure = Arc::new(Mutex::new(None));
     let failed = Arc::clone(&last_failure);
     let on_delivery = move |delivery: &Delivery<'_>| match &delivery.outcome {
@@ -94,6 +99,7 @@ async fn send_all(
     producer: &Producer,
     last_failure: Option<&Arc<Mutex<Option<Failure>>>>,
 ) -> Result<(), Ended> {
+    // The prompt is for a person who types; it must not appear in pipes and files.
     let prompts = io::stdin().is_terminal() && io::stdout().is_terminal();
     for number in 1.. {
         if prompts {
@@ -128,7 +134,8 @@ async fn send_all(
     Ok(())
 }
 
-/// After SIGTERM, sends the lines that were already read before the tool ends, like Kafka's tool.
+/// On a signal to stop, sends the lines that were already read and then ends the process, like Kafka's tool. This needs
+/// a task of its own, because the main one may be blocked on standard input.
 fn finish_when_stopped(producer: Arc<Producer>) -> Result<(), Ended> {
     let asked = system::stop_signal().map_err(Ended::failed)?;
     system::spawn(async move {
@@ -178,10 +185,14 @@ fn reader_properties(options: &Options) -> Result<Properties, Ended> {
     properties::given(options, "reader-config", named(options, "property", "reader-property"))
 }
 
+/// Builds the producer's settings. Options like `--batch-size` win over `--command-property`, which wins over the file
+/// in `--command-config`.
 fn settings(options: &Options) -> Result<Settings, Ended> {
     let file = named(options, "producer.config", "command-config");
     let words = named(options, "producer-property", "command-property");
     let mut given = properties::given(options, file, words)?;
+    // `--compression-codec` without a value means gzip. The result replaces a `compression.type` in the properties,
+    // even if the option is not given.
     let codec = match options.text("compression-codec")? {
         _ if !options.has("compression-codec") => "none",
         None | Some("") => "gzip",
@@ -197,8 +208,8 @@ fn settings(options: &Options) -> Result<Settings, Ended> {
     Settings::new(servers, &given).map_err(Ended::failed)
 }
 
-/// Packs the sizes of key and value into the record's mark, for the error message if the record is lost. Each size is stored plus one,
-/// because 0 stands for null.
+/// Packs the sizes of key and value into the record's mark, for the error message if the record is lost. Each size is
+/// stored plus one, because 0 stands for null.
 fn mark(key: Option<&[u8]>, value: Option<&[u8]>) -> u64 {
     let size = |bytes: Option<&[u8]>| bytes.map_or(0, |bytes| bytes.len() as u64 + 1);
     size(key) << 32 | size(value)

@@ -12,6 +12,7 @@ const ACTIONS: [&str; 6] = [
     "delete-offsets",
     "validate-regex",
 ];
+/// Options that choose what `--describe` prints.
 const REPORTS: [&str; 3] = ["members", "offsets", "state"];
 /// Options that tell where to reset offsets to.
 const SCENARIOS: [&str; 8] = [
@@ -24,11 +25,15 @@ const SCENARIOS: [&str; 8] = [
     "shift-by",
     "from-file",
 ];
+/// The options that select groups, as error messages list them.
 const SCOPE: &str = "[group], [all-groups]";
+/// Warning for `--reset-offsets` with neither `--dry-run` nor `--execute`. The tool then does a dry run.
 const NO_ACTION: &str = "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will \
                          require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if \
                          you are scripting this command and want to keep the current default behavior without prompting.";
 
+/// Checks the options, and reports the first mistake. The value of a scenario like `--to-offset` is checked later, in
+/// `reset.rs`.
 pub fn check(options: &Options) -> Result<(), Ended> {
     available(options)?;
     options.help_or_version(
@@ -105,6 +110,8 @@ fn check_describe(options: &Options, scoped: bool) -> Result<(), Ended> {
     }
 }
 
+/// Checks that `--reset-offsets` has groups and at most one scenario. A missing scenario is noticed only later; see
+/// `no_scenario`.
 fn check_reset(options: &Options, scoped: bool) -> Result<(), Ended> {
     match (options.has("dry-run"), options.has("execute")) {
         (true, true) => {

@@ -19,6 +19,7 @@ use ottla_schema::offset_delete_request::{
 use ottla_schema::offset_delete_response::OffsetDeleteResponse;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let mut deleted = Vec::new();
     let mut failed = Vec::new();
@@ -52,6 +53,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended>
     Ok(())
 }
 
+/// Sends DeleteGroups to the group's coordinator.
 async fn delete(client: &mut Client, id: &str) -> Result<(), Failure> {
     let request = DeleteGroupsRequest {
         groups_names: vec![id.into()],
@@ -68,11 +70,13 @@ async fn delete(client: &mut Client, id: &str) -> Result<(), Failure> {
 /// Result for each partition. If a topic cannot be looked up, its partition is `None`.
 type Outcomes = BTreeMap<(String, Option<i32>), Result<(), Failure>>;
 
+/// Deletes a group's committed offsets for the partitions in `--topic`, and prints the result for each.
 pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let group = options.text("group")?.unwrap_or_default();
     let mut outcomes = Outcomes::new();
     let partitions = wanted(client, options, &mut outcomes).await?;
     let refused = delete_offsets(client, group, &partitions, &mut outcomes).await;
+    // The first line sums up the first error. The table below it has the result for each partition.
     say(match refused.map(|failure| failure.code) {
         None => format!("Request succeeded for deleting offsets from group {group}."),
         Some(
@@ -102,6 +106,7 @@ fn show(outcomes: &Outcomes) {
     let line = |topic: &str, partition: &str, status: &str| format!("\n{topic:<width$} {partition:<10} {status:<15}");
     let mut lines = line("TOPIC", "PARTITION", "STATUS");
     let mut sorted: Vec<_> = outcomes.iter().collect();
+    // Topic and number are sorted as one text, so partition 10 comes before partition 2.
     sorted.sort_by_key(|((topic, index), _)| format!("{topic}{}", index.unwrap_or(-1)));
     for ((topic, index), outcome) in sorted {
         let index = index.map_or_else(|| "-".to_owned(), |index| index.to_string());
@@ -114,6 +119,7 @@ fn show(outcomes: &Outcomes) {
 }
 
 /// Returns the partitions that `--topic` names. A topic without partition numbers stands for all of its partitions.
+/// Topics that cannot be looked up are added to `outcomes` as failures.
 async fn wanted(
     client: &mut Client,
     options: &Options,
@@ -160,6 +166,7 @@ async fn delete_offsets(
     let code = |answer: &OffsetDeleteResponse| answer.error_code;
     let of = Coordinated::Group(group);
     let answer = client.ask_coordinator(last, "offsetDelete", of, &request, code).await;
+    // An error for the whole group counts as the result of every partition.
     let answer = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer));
     let key = |topic: &str, index| (topic.to_owned(), Some(index));
     match answer {

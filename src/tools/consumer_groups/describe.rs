@@ -16,6 +16,8 @@ use std::fmt::Display;
 /// Printed instead of an unknown value.
 const MISSING: &str = "-";
 
+/// Describes all selected groups before it prints any, so a group that cannot be described leaves no partial output.
+/// Offsets are printed unless `--members` or `--state` is given.
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let mut groups = BTreeMap::new();
     for id in meant(client, options).await? {
@@ -44,7 +46,8 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
-/// Prints a message about the group's state. Returns whether there is more to show.
+/// Prints a note if the group is dead, empty or rebalancing. Returns `false` for a dead group, of which there is
+/// nothing to show.
 fn is_alive(group: &Group) -> bool {
     let id = &group.id;
     match group.state.as_str() {
@@ -59,7 +62,9 @@ fn is_alive(group: &Group) -> bool {
 /// A partition that a group reads: its committed offset, its end, and the member that it is assigned to.
 struct Row<'a> {
     partition: TopicPartition,
+    /// `None` if the group has committed nothing for this partition.
     committed: Option<&'a Committed>,
+    /// `None` if the partition has no leader.
     end: Option<i64>,
     member: Option<&'a Member>,
 }
@@ -109,6 +114,8 @@ fn or_missing(value: Option<impl Display>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
+/// Returns the columns of a row, in the order of the titles in `show_offsets`. The lag is the end offset minus the
+/// committed offset.
 fn cells(group: &str, row: &Row<'_>) -> [String; 10] {
     let offset = row.committed.map(|committed| committed.offset);
     let lag = offset.zip(row.end).map(|(offset, end)| end.saturating_sub(offset));
@@ -126,6 +133,7 @@ fn cells(group: &str, row: &Row<'_>) -> [String; 10] {
     ]
 }
 
+/// Prints the table of offsets. A group with neither assignments nor offsets gets no table.
 fn show_offsets(group: &Group, rows: &[[String; 10]], verbose: bool) {
     if !is_alive(group) || rows.is_empty() {
         return;
@@ -148,6 +156,7 @@ fn show_offsets(group: &Group, rows: &[[String; 10]], verbose: bool) {
     let widths = [longest(0), longest(1), 10, 15, 15, 15, 15, longest(7), longest(8), 0];
     let line = |row: &[String; 10]| {
         let cells = row.iter().zip(widths).enumerate();
+        // Column 3, the leader epoch, is printed only with `--verbose`.
         let shown = cells.filter(|(column, _)| verbose || *column != 3);
         let cells: Vec<String> = shown.map(|(_, (cell, width))| format!("{cell:<width$}")).collect();
         format!("\n{}", cells.join(" "))
@@ -194,6 +203,8 @@ const OF_MEMBERS: [&str; 11] = [
     "UPGRADED",
 ];
 
+/// Prints the table of `--members`. The instance id appears only if the group has static members. Epochs and
+/// assignments need `--verbose`, and UPGRADED also needs members of both protocols.
 fn show_members(group: &Group, verbose: bool) {
     let filled = is_alive(group) && !group.members.is_empty();
     let members: &[Member] = &group.members;
@@ -221,6 +232,7 @@ fn show_members(group: &Group, verbose: bool) {
         longest(20, &|member| assignment(&member.target)),
         0,
     ];
+    // The numbers are indexes into `OF_MEMBERS`.
     let shown = |column: usize| match column {
         2 => with_instance,
         10 => verbose && mixed,
@@ -257,6 +269,7 @@ fn show_members(group: &Group, verbose: bool) {
     }
 }
 
+/// Prints the table of `--state`: the group's coordinator, assignor, state and number of members.
 async fn show_state(client: &mut Client, group: &Group, verbose: bool) -> Result<(), Ended> {
     let id = client
         .coordinator("describeConsumerGroups", Coordinated::Group(&group.id))

@@ -18,30 +18,38 @@ use std::collections::BTreeSet;
 /// A consumer group of either protocol.
 pub struct Group {
     pub id: String,
+    /// The state as the broker names it, such as `Stable` or `Empty`.
     pub state: String,
+    /// Name of the assignor. It is empty if the group has none at the moment.
     pub assignor: String,
     pub members: Vec<Member>,
-    /// Classic groups have no epochs.
+    /// The group epoch. `None` for classic groups, which have no epochs.
     pub epoch: Option<i32>,
+    /// The group epoch for which the target assignment was computed. `None` for classic groups.
     pub target_epoch: Option<i32>,
 }
 
 /// A member of a consumer group.
 pub struct Member {
     pub id: String,
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
     pub client: String,
     pub host: String,
     pub assigned: BTreeSet<TopicPartition>,
+    /// The partitions that the member is to have once the rebalance is over. Empty in classic groups.
     pub target: BTreeSet<TopicPartition>,
+    /// The member epoch. `None` in classic groups.
     pub epoch: Option<i32>,
-    /// Whether the member uses the consumer protocol. `None` if the broker is too old to return this.
+    /// Whether the member uses the consumer protocol. `None` in classic groups, and if the broker is too old to tell.
     pub upgraded: Option<bool>,
 }
 
 /// Why a group cannot be described: an error of its coordinator, or it is not a consumer group.
 pub enum Wrong {
+    /// The coordinator returned an error, or could not be reached.
     Refused(Failure),
+    /// The group has another protocol type, as those of Kafka Connect do. Contains the message.
     NoConsumers(String),
 }
 
@@ -51,6 +59,7 @@ impl From<Failure> for Wrong {
     }
 }
 
+/// Describes a group whose protocol is not known yet: first with ConsumerGroupDescribe, then with DescribeGroups.
 pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Wrong> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![id.into()],
@@ -67,8 +76,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Wrong> {
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => None,
         Err(failure) => return Err(failure.into()),
     };
-    // Classic groups are only known to the older request. If it does not find the group either, the newer request's error message is used,
-    // because it tells more.
+    // Classic groups are only known to the older request. If it does not find the group either, the newer request's
+    // error message is used, because it tells more.
     let told = match group {
         None => None,
         Some(group) => match ErrorCode::from_code(group.error_code) {
@@ -82,6 +91,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Wrong> {
     describe_classic(client, id, told.as_deref()).await
 }
 
+/// Converts the description of a group with the consumer protocol. Its members may still be classic ones during a
+/// migration.
 fn newer(group: described::DescribedGroup) -> Group {
     let members = group.members.into_iter().map(|member| Member {
         id: member.member_id.into(),
@@ -91,6 +102,7 @@ fn newer(group: described::DescribedGroup) -> Group {
         assigned: partitions(&member.assignment),
         target: partitions(&member.target_assignment),
         epoch: Some(member.member_epoch),
+        // The member type is -1 if unknown, 0 for a classic member and 1 for a member with the consumer protocol.
         upgraded: (member.member_type != -1).then_some(member.member_type == 1),
     });
     Group {
@@ -112,6 +124,7 @@ fn partitions(assignment: &described::Assignment) -> BTreeSet<TopicPartition> {
     partitions.collect()
 }
 
+/// Describes a group with DescribeGroups. If that fails, `told` replaces its error message.
 async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> Result<Group, Wrong> {
     let request = DescribeGroupsRequest {
         groups: vec![id.into()],
@@ -134,6 +147,7 @@ async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> 
     Ok(classic(group))
 }
 
+/// Converts the description of a classic group. For consumers, its protocol is the name of the assignor.
 fn classic(group: DescribedGroup) -> Group {
     let members = group.members.into_iter().map(|member| Member {
         assigned: assigned(&member),
@@ -155,7 +169,8 @@ fn classic(group: DescribedGroup) -> Group {
     }
 }
 
-/// Reads a member's assignment. All versions begin with the fields of version 0.
+/// Decodes the assignment of a classic member. Its version is skipped, because all versions begin with the fields of
+/// version 0. An assignment that cannot be decoded counts as empty.
 fn assigned(member: &DescribedGroupMember) -> BTreeSet<TopicPartition> {
     let mut reader = Reader::new(member.member_assignment.clone());
     let assignment = reader

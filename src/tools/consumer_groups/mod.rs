@@ -1,4 +1,7 @@
 //! `kafka-consumer-groups`: lists, describes, resets and deletes consumer groups.
+//!
+//! `arguments.rs` checks the options, and `run` passes each action to the file of that name. Most errors after that
+//! check go to standard output and leave the exit code at 0, as in Kafka's tool.
 
 mod arguments;
 mod delete;
@@ -27,6 +30,7 @@ const STATES: [&str; 7] = [
     "Assigning",
     "Reconciling",
 ];
+/// The group types that this tool handles. `kafka-groups` lists the others, too.
 const TYPES: [&str; 2] = ["Classic", "Consumer"];
 /// Protocol types of consumer groups. The type is empty if no consumer has ever joined.
 const PROTOCOL_TYPES: [&str; 2] = ["", "consumer"];
@@ -34,6 +38,7 @@ const PROTOCOL_TYPES: [&str; 2] = ["", "consumer"];
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let options = Options::parse(include_str!("../help/consumer-groups.txt"), &arguments)?;
     arguments::check(&options)?;
+    // `--validate-regex` needs no cluster. The pattern is compiled here.
     if let Some(regex) = options.text("validate-regex")? {
         say(match Pattern::compile(regex) {
             Ok(_) => format!("The regular expression `{regex}` is valid."),
@@ -70,6 +75,7 @@ fn error(text: impl std::fmt::Display) -> String {
     format!("\nError: {text}")
 }
 
+/// Ends the tool with an error on standard output, and with the exit code 0.
 fn failed(reason: impl std::fmt::Display) -> Ended {
     Ended::told(error(format_args!(
         "Executing consumer group command failed due to {reason}"
@@ -86,10 +92,13 @@ fn wrapped(failure: Failure) -> Ended {
     failed(thrown::wrapped(&failure))
 }
 
+/// Prints the ids of the consumer groups. `--type` and `--state` each add a column, and also filter if they have a
+/// value.
 async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let (with_type, with_state) = (options.has("type"), options.has("state"));
     let types = chosen(options, "type", &TYPES)?;
     let states = chosen(options, "state", &STATES)?;
+    // Without these options, ask only for the group types that this tool handles.
     let types = if types.is_empty() && !with_type && !with_state {
         TYPES.to_vec()
     } else {
@@ -133,7 +142,7 @@ async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
-/// Older brokers do not send the type and state of a group.
+/// Returns `Unknown` for an empty type or state. Older brokers do not send them.
 fn known(name: &str) -> &str {
     if name.is_empty() { "Unknown" } else { name }
 }

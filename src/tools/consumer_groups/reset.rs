@@ -1,4 +1,7 @@
 //! `kafka-consumer-groups --reset-offsets`: changes the committed offsets of groups.
+//!
+//! For each group, `scope` selects the partitions and `target` computes their new offsets. They are committed only with
+//! `--execute`; otherwise they are just printed. Groups with active members are refused.
 
 use crate::tools::consumer_groups::members::Wrong;
 use crate::tools::consumer_groups::{arguments, error, failed, meant, members, time, wrapped};
@@ -33,6 +36,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     groups.dedup();
     java_order::sort(&mut groups, java_order::USUAL_ROOM, |id| id);
     for id in groups {
+        // A group that does not exist yet can be reset, too. Committing its offsets creates it.
         let offsets = match state(client, &id).await?.as_deref() {
             None | Some("Empty" | "Dead") => {
                 let partitions = scope(client, options, &id).await?;
@@ -79,7 +83,8 @@ async fn state(client: &mut Client, id: &str) -> Result<Option<String>, Ended> {
     }
 }
 
-/// The partitions whose offsets are to be reset.
+/// Returns the partitions whose offsets are to be reset. `--all-topics` means those with a committed offset. `--topic`
+/// names a whole topic, or some of its partitions. `--from-file` needs neither, because the file lists the partitions.
 async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, Ended> {
     if options.has("all-topics") {
         let committed = offsets::committed(client, id).await.map_err(wrapped)?;
@@ -143,7 +148,7 @@ async fn check(client: &mut Client, partitions: &[TopicPartition]) -> Result<(),
     }
 }
 
-/// Computes the new offsets.
+/// Computes the new offsets for the scenario that the options name, such as `--to-earliest` or `--shift-by`.
 async fn target(
     client: &mut Client,
     options: &Options,
@@ -188,13 +193,15 @@ async fn target(
     Err(arguments::no_scenario(options))
 }
 
+/// Looks offsets up with ListOffsets. The values in `wanted` are timestamps, `EARLIEST` or `LATEST`. Fails if any
+/// partition does.
 async fn found(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Ended> {
     let found = client.offsets(wanted).await.map_err(wrapped)?;
     let offsets = found.into_iter().map(|(partition, offset)| Ok((partition, offset?)));
     offsets.collect::<Result<Offsets, Failure>>().map_err(wrapped)
 }
 
-/// Replaces offsets outside of the log by its start or end.
+/// Replaces offsets outside of the log by its start or end. Prints a warning for each of them.
 async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, Ended> {
     let everywhere = |offset: i64| -> Offsets { wanted.keys().map(|partition| (partition.clone(), offset)).collect() };
     let starts = found(client, &everywhere(EARLIEST)).await?;
@@ -220,6 +227,7 @@ async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, En
 /// Finds the first offset since a time, or the end of the log if there is none.
 async fn at_time(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Ended> {
     let mut offsets = found(client, wanted).await?;
+    // ListOffsets returns -1 if no record is that new.
     let mut later: Vec<TopicPartition> = offsets
         .iter()
         .filter(|(_, offset)| **offset == -1)
@@ -236,6 +244,7 @@ async fn at_time(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Ended
     Ok(offsets)
 }
 
+/// `--to-current`: keeps the committed offsets. Partitions without one get the end of their log.
 async fn to_current(client: &mut Client, id: &str, partitions: Vec<TopicPartition>) -> Result<Offsets, Ended> {
     let committed = offsets::committed(client, id).await.map_err(wrapped)?;
     let (kept, new): (Vec<_>, Vec<_>) = partitions
@@ -250,6 +259,8 @@ async fn to_current(client: &mut Client, id: &str, partitions: Vec<TopicPartitio
     Ok(offsets)
 }
 
+/// `--from-file`: reads the group's offsets from a CSV file as `--export` writes it. Lines without a group apply only
+/// if exactly one `--group` is given.
 async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str) -> Result<Offsets, Ended> {
     let text = text_of(file).map_err(|ended| failed(format_args!("java.io.IOException: {}", ended.into_text())))?;
     let alone = options.texts("group").len() == 1;
@@ -293,6 +304,7 @@ impl Row<'_> {
     }
 }
 
+/// Formats the new offsets as CSV for `--from-file`. With `alone`, there is only one group, and its column is left out.
 fn exported(reset: &[(String, Vec<(TopicPartition, i64)>)], alone: bool) -> String {
     let mut text = String::new();
     for (id, offsets) in reset {

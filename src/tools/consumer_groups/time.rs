@@ -3,9 +3,11 @@
 use ottla_base::calendar::Date;
 use regex::Regex;
 
+/// One hour in milliseconds.
 const HOUR: i64 = 60 * 60 * 1000;
 
-/// Reads a date like `2024-01-31T12:30:00.000`, with or without a time zone. Returns milliseconds since 1970, or Java's error.
+/// Reads a date like `2024-01-31T12:30:00.000`. Without a time zone it is in UTC. Returns milliseconds since 1970, or
+/// Java's error.
 pub fn date(text: &str) -> Result<i64, String> {
     let Some((_, time)) = text.split_once('T') else {
         return Err("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned());
@@ -16,6 +18,7 @@ pub fn date(text: &str) -> Result<i64, String> {
 }
 
 fn read_date(text: &str) -> Option<i64> {
+    // Groups 1 to 7 are year to milliseconds. Groups 8 to 10 are the sign, hours and minutes of the time zone.
     let parts = r"^(\d+)-(\d+)-(\d+)T(\d+):(\d+):(\d+)\.(\d+)(?:Z|([+-])(\d\d)(?::?(\d\d))?)$";
     let parts = Regex::new(parts).ok()?.captures(text)?;
     let number = |group: usize| {
@@ -36,11 +39,13 @@ fn read_date(text: &str) -> Option<i64> {
     } else {
         ahead
     };
+    // Subtract the offset of the time zone to get UTC.
     date.exists().then(|| date.days_since_1970() * 24 * HOUR + time - ahead)
 }
 
-/// Reads a duration like `P1DT2H3M4.5S`. Returns milliseconds.
+/// Reads an ISO 8601 duration like `P1DT2H3M4.5S`, as Java's `Duration.parse` does. Returns milliseconds.
 pub fn duration(text: &str) -> Option<i64> {
+    // The groups are: 1 the sign, 2 days, 3 everything from the `T`, 4 hours, 5 minutes, 6 seconds, 7 their fraction.
     let parts = r"^(?i)([-+]?)P(?:([-+]?\d+)D)?(T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$";
     let parts = Regex::new(parts).ok()?.captures(text)?;
     let has = |group: usize| parts.get(group).is_some();
@@ -53,6 +58,7 @@ pub fn duration(text: &str) -> Option<i64> {
         Some(digits) => digits.as_str().parse::<i64>().ok()?.checked_mul(unit),
     };
     let fraction = parts.get(7).map_or("", |digits| digits.as_str());
+    // Pad or cut the fraction to three digits, which are the milliseconds. It has the sign of the seconds.
     let fraction: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
     let negative = parts.get(6).is_some_and(|seconds| seconds.as_str().starts_with('-'));
     let sum = number(2, 24 * HOUR)?

@@ -1,4 +1,7 @@
 //! Prints the batches and records of a segment or of a metadata snapshot.
+//!
+//! The file may be damaged or still being written, so it is read batch by batch, and a wrong checksum is printed as
+//! `isvalid: false` instead of ending the dump.
 
 use crate::tools::declared::Declared;
 use crate::tools::dump_log::decoder::Decoder;
@@ -21,19 +24,23 @@ use std::path::Path;
 const LARGEST: usize = 256 << 20;
 /// Smallest valid length field of a batch, in any record format.
 const SMALLEST: i32 = 14;
-/// Number of bytes that are read at once to compute a checksum.
+/// Number of bytes that are read at a time to compute a checksum.
 const WINDOW: usize = 256 << 10;
 
-/// What to print of a log.
+/// Options that choose how much of a log is printed.
 pub struct DumpOptions {
+    /// Whether keys and values are printed (`--print-data-log`, or any decoder).
     pub prints: bool,
+    /// Whether each record gets a line, and not only each batch (`--deep-iteration`).
     pub is_deep: bool,
+    /// Whether offset, timestamp and sizes are left out of a record's line (`--skip-record-metadata`).
     pub skips_metadata: bool,
     /// Number of bytes to read from the file (`--max-bytes`).
     pub most: u64,
     pub decoder: Decoder,
 }
 
+/// Prints a headline that depends on the name of the file, and then each complete batch.
 pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut Output) -> Result<(), Problem> {
     match (SnapshotId::parse(name), folder::parse_file_name(name)) {
         (Some(id), _) => output.line(format_args!(
@@ -63,6 +70,7 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
         }
         position += batch_size;
     }
+    // With `--max-bytes`, the limit may cut a batch in two, so the remaining bytes are no sign of damage.
     if end > position && wanted.most == u64::from(i32::MAX.cast_unsigned()) {
         output.line(format_args!(
             "Found {} invalid bytes at the end of {name}",
@@ -72,10 +80,12 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
     Ok(())
 }
 
-/// Reads the header of the next batch. Returns `None` if no complete batch follows.
+/// Reads the header of the next batch. Returns `None` if no complete batch follows. Fails if the length is too small
+/// for a batch, or if the batch has an older record format.
 pub(super) fn header_at(file: &File, path: &Path, position: u64, end: u64) -> Result<Option<BatchHeader>, Problem> {
     let mut bytes = [0; HEADER_SIZE];
     let read = read_at_most(file, &mut bytes, position)?;
+    // 17 bytes reach up to the magic byte: base offset, length, leader epoch, magic.
     if position + 17 > end || read < 17 {
         return Ok(None);
     }
@@ -102,7 +112,8 @@ pub(super) fn header_at(file: &File, path: &Path, position: u64, end: u64) -> Re
     Ok(Some(header))
 }
 
-/// Whether the checksum of the batch is correct.
+/// Whether the checksum of the batch is correct. The batch is read in pieces, so a damaged length cannot cause a huge
+/// allocation.
 fn is_valid(file: &File, header: &BatchHeader, position: u64) -> Result<bool, Problem> {
     let mut crc = header.crc_of_fields();
     let end = position + LOG_OVERHEAD as u64 + header.length as u64;
@@ -129,6 +140,7 @@ fn time_type(header: &BatchHeader) -> &'static str {
     }
 }
 
+/// Prints the line of a batch. This reads the whole batch, to check its checksum.
 fn print_header(file: &File, header: &BatchHeader, position: u64, output: &mut Output) -> Result<(), Problem> {
     let horizon = match header.delete_horizon() {
         Some(time) => format!("OptionalLong[{time}]"),
@@ -157,6 +169,8 @@ fn print_header(file: &File, header: &BatchHeader, position: u64, output: &mut O
     Ok(output.line(line)?)
 }
 
+/// Prints the records of a batch. `last_offset` is carried from batch to batch, and gaps in the offsets are reported at
+/// the end.
 fn print_records(
     path: &Path,
     batch: &Batch<'_>,
@@ -205,9 +219,11 @@ fn shown(batch: &Batch<'_>, record: &Record<'_>, wanted: &DumpOptions) -> (Strin
     (line, Ok(()))
 }
 
+/// Formats the part of a record's line before key and payload. A size of -1 stands for null.
 fn metadata(batch: &Batch<'_>, record: &Record<'_>) -> String {
     let header = &batch.header;
     let size = |field: Option<&[u8]>| field.map_or(-1, |bytes| bytes.len() as i64);
+    // Sequence numbers wrap around to 0 after `i32::MAX`. A batch without them has the base sequence -1.
     let sequence = match header.base_sequence {
         base @ 0.. => (i64::from(base) + record.offset - header.base_offset) % (1 << 31),
         _ => -1,
@@ -228,6 +244,7 @@ fn metadata(batch: &Batch<'_>, record: &Record<'_>) -> String {
     line
 }
 
+/// Describes a control record: a transaction marker, or one of KRaft's records.
 fn control(batch: &Batch<'_>, record: &Record<'_>) -> String {
     let message = |label: &str, name: &str| {
         let declared = Declared::find(declarations::CONTROL, |known, _| known == name);

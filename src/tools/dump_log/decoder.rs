@@ -18,8 +18,11 @@ const PACKAGE: &str = "org.apache.kafka.tools.api.";
 
 /// How keys and values are decoded.
 pub enum Decoder {
+    /// Records of a coordinator's topic, as JSON.
     Internal(internal::Topic),
+    /// Records of the metadata log, as JSON.
     Metadata,
+    /// Records of ordinary topics.
     Plain { key: Plain, value: Plain },
 }
 
@@ -32,6 +35,7 @@ pub enum Plain {
 }
 
 impl Decoder {
+    /// Chooses the decoder that the options ask for. Without any, keys and values are printed as text.
     pub fn new(options: &Options) -> Result<Decoder, Ended> {
         if options.has("offsets-decoder") {
             Ok(Decoder::Internal(internal::Topic::Offsets))
@@ -75,6 +79,7 @@ impl Decoder {
 }
 
 impl Plain {
+    /// Finds a decoder by its class name, with or without the package. Without a name, bytes are shown as text.
     fn find(class: Option<&str>) -> Result<Plain, Ended> {
         match class.map(|class| class.strip_prefix(PACKAGE).unwrap_or(class)) {
             None | Some("StringDecoder") => Ok(Plain::String),
@@ -84,6 +89,7 @@ impl Plain {
         }
     }
 
+    /// Decodes a key or value. Numbers are big-endian; if there are too few bytes for one, the text is empty.
     fn text(self, bytes: &[u8]) -> String {
         match self {
             Plain::String => String::from_utf8_lossy(bytes).into_owned(),
@@ -97,6 +103,8 @@ impl Plain {
     }
 }
 
+/// Returns key and value as JSON. A tombstone has the value `<DELETE>`. If the record cannot be decoded, the message
+/// takes the place of the key, and the dump continues.
 fn internal(topic: internal::Topic, key: &[u8], record: &Record<'_>) -> (Option<String>, Option<String>) {
     let offset = record.offset;
     match internal::read(topic, key, record.value) {
@@ -118,7 +126,8 @@ fn internal(topic: internal::Topic, key: &[u8], record: &Record<'_>) -> (Option<
     }
 }
 
-/// Decodes the metadata and assignments that members of a consumer group exchange, if possible.
+/// Replaces the base64 of each member's subscription and assignment in `group` by their decoded form. `bytes` is the
+/// record's value. Only groups of consumers are changed, because other protocol types have their own formats.
 fn show_members(group: &mut Json, bytes: Option<&[u8]>, version: i16) {
     let bytes = bytes.and_then(|bytes| bytes.get(2..)).unwrap_or_default();
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
@@ -144,6 +153,8 @@ fn show_members(group: &mut Json, bytes: Option<&[u8]>, version: i16) {
     }
 }
 
+/// Decodes a subscription or an assignment, which starts with its version. A newer version is read like the last known
+/// one, because versions only add fields at the end.
 fn between_members(name: &str, bytes: &Bytes) -> Option<Json> {
     let version = i16::from_be_bytes(*bytes.first_chunk::<2>()?);
     let declared = Declared::find(declarations::CONSUMER, |known, _| known == name)?;
@@ -151,7 +162,8 @@ fn between_members(name: &str, bytes: &Bytes) -> Option<Json> {
     declared.json(bytes.slice(2..), version).ok()
 }
 
-/// Decodes a record of the metadata log. Its value starts with the frame version, the record type and the record's version.
+/// Decodes a record of the metadata log. Its value starts with the frame version, the record type and the record's
+/// version.
 fn metadata(record: &Record<'_>) -> String {
     let read = || -> Result<Json, String> {
         let mut reader = Reader::new(Bytes::copy_from_slice(record.value.unwrap_or_default()));

@@ -1,4 +1,8 @@
 //! Prints the indexes and producer snapshots of a segment, and checks whether the indexes match the segment.
+//!
+//! An entry of the offset index has an offset (4 bytes) and a position in the log file (4 bytes). An entry of the time
+//! index has a timestamp (8 bytes) and an offset (4 bytes). These offsets are relative to the segment's base offset,
+//! which is in the name of the file.
 
 use crate::tools::dump_log::batches::header_at;
 use crate::tools::dump_log::{Output, Problem};
@@ -25,9 +29,10 @@ pub struct How {
     pub verify_only: bool,
 }
 
-/// Entries of one size, read one after the other.
+/// Reads the entries of an index file one after the other. Each has `N` bytes.
 struct Entries<const N: usize> {
     input: BufReader<File>,
+    /// Size of the whole file.
     bytes: u64,
 }
 
@@ -40,6 +45,7 @@ impl<const N: usize> Entries<N> {
         })
     }
 
+    /// Returns `None` at the end of the file. An incomplete last entry is ignored.
     fn next(&mut self) -> io::Result<Option<[u8; N]>> {
         let mut entry = [0; N];
         match self.input.read_exact(&mut entry) {
@@ -64,11 +70,14 @@ fn beside(path: &Path, suffix: &str) -> Result<(Offset, PathBuf), Problem> {
     Ok((offset, path.with_file_name(folder::file_name(offset, suffix))))
 }
 
+/// Decodes an entry of the offset index into the absolute offset and the position in the log file.
 fn offset_entry(base: Offset, entry: &[u8; OFFSET_ENTRY]) -> (Offset, u64) {
     let offset = base + i64::from(i32::from_be_bytes(part(entry, 0)));
     (offset, u32::from_be_bytes(part(entry, 4)).into())
 }
 
+/// Prints an `.index` file. Each entry must point to a batch that ends at the entry's offset; others are reported as
+/// mismatches.
 pub(super) fn dump_offsets(path: &Path, how: How, output: &mut Output) -> Result<(), Problem> {
     let (base, log) = beside(path, folder::LOG)?;
     let log_file = File::open(&log)?;
@@ -120,7 +129,8 @@ pub(super) fn dump_offsets(path: &Path, how: How, output: &mut Output) -> Result
     }
 }
 
-/// Runs the checks that a broker runs when it starts.
+/// Finishes `--index-sanity-check`. Fails with `wrong`, the fault that the caller has found, or if the size of the file
+/// is no multiple of the size of an entry.
 fn pass(
     path: &Path,
     what: &str,
@@ -142,12 +152,15 @@ fn pass(
     Ok(output.line(format_args!("{} passed sanity check.", path.display()))?)
 }
 
+/// Prints a `.timeindex` file and compares it with the segment. The offset index tells where to look for each batch, so
+/// it must exist, too.
 pub(super) fn dump_times(path: &Path, how: How, output: &mut Output) -> Result<(), Problem> {
     let (base, log) = beside(path, folder::LOG)?;
     let (_, index) = beside(path, folder::INDEX)?;
     let log_file = File::open(&log)?;
     let mut offsets: Entries<OFFSET_ENTRY> = Entries::open(&index)?;
     let mut entries: Entries<TIME_ENTRY> = Entries::open(path)?;
+    // The number of entries read, and the timestamp and offset of the last one.
     let (mut number, mut before, mut last) = (0, -1, base);
     // The times of the first and the last entry.
     let mut times = (0, 0);
@@ -162,9 +175,12 @@ pub(super) fn dump_times(path: &Path, how: How, output: &mut Output) -> Result<(
         if how.sanity_only {
             continue;
         }
+        // The zeros of a preallocated index begin here.
         if offset == base && number > 1 {
             return Ok(());
         }
+        // Advance to the last entry of the offset index that is not beyond this offset. The search for the batch begins
+        // there.
         while let Some((indexed, at)) = next.filter(|(indexed, _)| *indexed <= offset) {
             position = at;
             next = offsets.next()?.map(|entry| offset_entry(base, &entry));
@@ -212,7 +228,8 @@ struct TimeClaim {
     position: u64,
 }
 
-/// Checks an entry of the time index. A batch must end at its offset and have its timestamp, and timestamps must increase.
+/// Checks an entry of the time index. A batch must end at its offset and have its timestamp, and timestamps must
+/// increase.
 fn check_time(path: &Path, log: &Path, log_file: &File, claim: TimeClaim, output: &mut Output) -> Result<(), Problem> {
     let TimeClaim {
         offset,
@@ -246,6 +263,7 @@ fn check_time(path: &Path, log: &Path, log_file: &File, claim: TimeClaim, output
     Ok(())
 }
 
+/// Returns the first batch from `position` on that ends at `offset` or later.
 fn batch_with(log: &Path, file: &File, mut position: u64, offset: Offset) -> Result<Option<BatchHeader>, Problem> {
     let size = file.metadata()?.len();
     while let Some(batch) = header_at(file, log, position, size)? {
@@ -257,6 +275,7 @@ fn batch_with(log: &Path, file: &File, mut position: u64, offset: Offset) -> Res
     Ok(None)
 }
 
+/// Prints a `.txnindex` file, which lists the segment's aborted transactions.
 pub(super) fn dump_aborted(path: &Path, output: &mut Output) -> Result<(), Problem> {
     let mut entries: Entries<ABORTED_ENTRY> = Entries::open(path)?;
     while let Some(entry) = entries.next()? {
@@ -273,6 +292,7 @@ pub(super) fn dump_aborted(path: &Path, output: &mut Output) -> Result<(), Probl
     Ok(())
 }
 
+/// Prints a `.snapshot` file with the state of each producer. A corrupt file is reported, but does not end the tool.
 pub(super) fn dump_producers(path: &Path, output: &mut Output) -> Result<(), Problem> {
     let mut bytes = Vec::new();
     File::open(path)?

@@ -1,4 +1,7 @@
 //! `kafka-dump-log`: prints the contents of log files, without a broker.
+//!
+//! The suffix of a file decides how it is read: `batches.rs` prints segments and metadata snapshots, `indexes.rs` the
+//! indexes and producer snapshots. `decoder.rs` turns keys and values into text.
 
 mod batches;
 mod decoder;
@@ -34,10 +37,12 @@ const PRINTING: &[&str] = &[
 /// The output of the tool, and the mismatches between files, which are printed at the end.
 struct Output {
     lines: BufWriter<io::Stdout>,
+    /// Headlines with their lines, in the order in which they were found. They go to standard error.
     mismatches: Vec<(String, Vec<String>)>,
 }
 
 impl Output {
+    /// Prints a line. If the output is closed, the error ends the tool with the exit code 0.
     fn line(&mut self, line: impl Display) -> Result<(), Ended> {
         // It is not an error if the reader closes the pipe, as `head` does.
         writeln!(self.lines, "{line}").map_err(|_| Ended::with(0))
@@ -52,6 +57,8 @@ impl Output {
     }
 }
 
+/// Dumps the files in the order of `--files`, and stops at the first that cannot be read. Mismatches between an index
+/// and its segment are printed at the end, and do not change the exit code.
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let options = Options::parse(HELP, &arguments)?;
     options.help_or_version(PURPOSE)?;
@@ -84,6 +91,7 @@ fn wanted(options: &Options) -> Result<DumpOptions, Ended> {
     })
 }
 
+/// Dumps one file. A file with an unknown suffix is skipped with a warning.
 fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), Ended> {
     output.line(format_args!("Dumping {}", file.display()))?;
     let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -99,6 +107,7 @@ fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), Ended
         ".txnindex" => indexes::dump_aborted(file, output),
         ".snapshot" => indexes::dump_producers(file, output),
         _ => {
+            // Flush first, so that standard output and standard error appear in the right order.
             let _ = output.lines.flush();
             crate::tools::complain(format_args!("Ignoring unknown file {}", file.display()));
             Ok(())
@@ -114,6 +123,7 @@ fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), Ended
 /// Why the rest of a file is not printed.
 enum Problem {
     Ended(Ended),
+    /// An I/O error. `dump` adds the name of the file.
     File(io::Error),
 }
 

@@ -1,4 +1,7 @@
 //! `kafka-producer-perf-test`: measures how fast a cluster accepts records.
+//!
+//! The latency of a record is the time from `send` to its acknowledgement. The time of sending travels in the record's
+//! mark, a number that the producer hands back on delivery, so the tool keeps nothing per record.
 
 mod payload;
 mod stats;
@@ -33,9 +36,12 @@ const NUMBERS: &[(&str, &str)] = &[
 /// Statistics of all records, and of those after the warmup.
 struct Measured {
     all: Stats,
+    /// `None` until the records of `--warmup-records` have been sent.
     steady: Option<Stats>,
 }
 
+/// Sends `--num-records` records, at most `--throughput` per second, and prints the statistics. A transactional
+/// producer commits whenever its transaction has been open for `--transaction-duration-ms`.
 pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     if words.is_empty() {
         return Err(Ended::told(HELP.trim_end()));
@@ -66,6 +72,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     let throttle = Throttle::new(arguments.number("--throughput").unwrap_or(-1.0));
     let topic = arguments.text("--topic").unwrap_or_default();
     for number in 0..records {
+        // The warmup is over. From now on only the steady state is reported, but the overall total goes on counting.
         if warmup > 0 && number == warmup {
             let mut measured = measured.lock();
             measured.steady = Some(Stats::new(records - warmup, interval, true));
@@ -91,6 +98,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
         }
         throttle.hold(number + 1).await;
     }
+    // The last transaction is committed even if its time is not over.
     if transaction.is_some() {
         producer.commit().await?;
     }
@@ -106,12 +114,14 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
 /// Set in the mark of records that were sent after the warmup.
 const STEADY: u64 = 1 << 31;
 
-/// Packs what the statistics need into a record's mark: the time since the start of the test, whether the warmup was over, and the size.
+/// Packs what the statistics need into a record's mark. The upper 32 bits are the milliseconds since the start of the
+/// test, bit 31 tells whether the warmup was over, and the lower 31 bits are the size.
 fn mark(time: i64, bytes: usize, is_steady: bool) -> u64 {
     let steady = if is_steady { STEADY } else { 0 };
     time.unsigned_abs() << 32 | steady | bytes as u64
 }
 
+/// Adds the records of a delivered batch to the statistics. Records that failed are printed and not counted.
 fn record(measured: &Mutex<Measured>, began: i64, delivery: &Delivery<'_>) {
     if let Err(failure) = &delivery.outcome {
         delivery.marks.iter().for_each(|_| complain(exception(failure)));
@@ -170,6 +180,8 @@ fn by_chance() -> Uuid {
     Uuid::from_random(bytes)
 }
 
+/// Builds the producer's settings. It is transactional if it has a transactional id, which `--transaction-duration-ms`
+/// makes up if none is given.
 fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     let either = |old, new| {
         if arguments.has(old) {

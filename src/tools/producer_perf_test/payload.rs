@@ -18,6 +18,7 @@ pub enum Payload {
 }
 
 impl Payload {
+    /// Chooses by the options: `--payload-file`, or else `--record-size`, or else the numbers of the records.
     pub fn new(arguments: &Arguments) -> Result<Payload, Ended> {
         // The seed is the same in each run, so that runs can be compared.
         let chance = Chance(1);
@@ -35,9 +36,11 @@ impl Payload {
         })
     }
 
+    /// Returns the value for the record with this number.
     pub fn next(&mut self, number: u64) -> &[u8] {
         match self {
             Payload::Letters { bytes, chance } => {
+                // One random number gives eight letters: each of its bytes is scaled to the range A to Z.
                 for eight in bytes.chunks_mut(8) {
                     for (letter, byte) in eight.iter_mut().zip(chance.draw().to_le_bytes()) {
                         *letter = b'A' + ((u16::from(byte) * 26) >> 8) as u8;
@@ -57,6 +60,7 @@ impl Payload {
     }
 }
 
+/// Reads the payload file and splits it at `delimiter`, which is a regular expression.
 fn read(file: &Path, delimiter: &str) -> Result<Vec<String>, Ended> {
     let shown = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
     say(format_args!("Reading payloads from: {}", shown.display()));

@@ -1,11 +1,14 @@
 //! Statistics of a test: throughput and latencies.
+//!
+//! A report is printed for each interval, and a summary at the end. Averages and maximums cover every record; the
+//! percentiles come from a sample.
 
 use crate::tools::numbers::{fixed, megabytes};
 use crate::tools::say;
 use ottla_base::system;
 use ottla_base::types::Timestamp;
 
-/// Maximum number of latencies that are kept for the percentiles, taken at regular intervals.
+/// Number of latencies to keep for the percentiles, roughly. Longer tests keep only every n-th latency.
 const KEPT: u64 = 500_000;
 
 /// Totals of a number of records.
@@ -13,7 +16,9 @@ const KEPT: u64 = 500_000;
 struct Sum {
     count: u64,
     bytes: u64,
+    /// Sum of all latencies, in milliseconds.
     latency: u64,
+    /// The highest latency, in milliseconds.
     longest: u32,
 }
 
@@ -52,6 +57,7 @@ pub struct Stats {
     latencies: Vec<u32>,
     /// One latency is kept for this many records.
     sampling: u64,
+    /// Milliseconds between two reports.
     interval: i64,
     all: Sum,
     /// Records since the last report.
@@ -64,6 +70,7 @@ pub struct Stats {
 }
 
 impl Stats {
+    /// Starts the clock. `records` is the expected number of records, from which the sampling follows.
     pub fn new(records: u64, interval: i64, is_steady: bool) -> Stats {
         let now = system::date();
         Stats {
@@ -79,6 +86,7 @@ impl Stats {
         }
     }
 
+    /// Counts an acknowledged record, and prints a report if the interval is over.
     pub fn record(&mut self, latency: u32, bytes: u32, now: Timestamp) {
         if self.all.count.is_multiple_of(self.sampling) {
             self.latencies.push(latency);
@@ -88,6 +96,7 @@ impl Stats {
         if now - self.window_began < self.interval {
             return;
         }
+        // This is the first report after the warmup.
         if self.is_steady && self.all.count == self.window.count {
             say("In steady state.");
         }
@@ -114,6 +123,7 @@ impl Stats {
         ));
     }
 
+    /// Prints the summary with the percentiles.
     pub fn print_total(&mut self) {
         let Rates {
             records,

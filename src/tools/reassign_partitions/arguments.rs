@@ -48,6 +48,7 @@ const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
     ),
 ];
 
+/// Checks that there is exactly one action, with all options that it requires and none that it does not allow.
 pub fn check(options: &Options) -> Result<(), Ended> {
     options.help_or_version(PURPOSE)?;
     let chosen: Vec<_> = ACTIONS.iter().filter(|(action, ..)| options.has(action)).collect();

@@ -8,6 +8,8 @@ use crate::tools::{say, say_on};
 use ottla_remote::client::Client;
 use std::collections::BTreeMap;
 
+/// Cancels the moves between brokers and between log dirs that the plan in `text` lists. Then removes the throttles,
+/// unless `--preserve-throttles` is given.
 pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), Wrong> {
     let patience = patience(options)?;
     let plan = Plan::read(text)?;

@@ -1,4 +1,7 @@
 //! The log dirs of replicas: where each replica is, and where it is being moved to.
+//!
+//! While a replica moves within a broker, it exists twice: the current log serves requests, and a future log in the
+//! other log dir catches up and then replaces it.
 
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
 use crate::tools::reassign_partitions::{Replica, Wrong, joined, plural};
@@ -25,11 +28,14 @@ const BETWEEN: Duration = Duration::from_millis(100);
 /// The log dir of a replica, and the one that it is being copied to.
 #[derive(Default)]
 pub struct ReplicaDirs {
+    /// `None` if the replica is in none of the broker's online log dirs.
     pub current: Option<String>,
+    /// `None` if no move is under way.
     pub future: Option<String>,
 }
 
-/// Asks the brokers for the log dirs of replicas.
+/// Asks the brokers for the log dirs of replicas. Every replica that is asked for is in the result, even if its broker
+/// does not have it.
 pub async fn places(
     client: &mut Client,
     replicas: impl Iterator<Item = &Replica>,
@@ -144,6 +150,7 @@ async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, 
                     ErrorCode::None => {
                         started.insert(replica);
                     }
+                    // The replica is not on this broker yet. The caller tries again.
                     ErrorCode::ReplicaNotAvailable => {}
                     _ => return Err(Wrong::Error(format!("Failed to alter dir for {replica}"))),
                 }

@@ -20,6 +20,8 @@ const VERIFY: &str =
 /// Default of `--timeout`, in milliseconds.
 const USUAL_PATIENCE: u64 = 10_000;
 
+/// Starts the plan in `text`, and prints the current assignment for a rollback. Throttles are set before the moves
+/// begin, so that nothing is copied at full speed. Does not wait for the moves to complete.
 pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), Wrong> {
     let rate = options.parsed::<i64>("throttle")?.filter(|rate| *rate >= 0);
     let dirs_rate = options
@@ -65,6 +67,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         "Successfully started partition reassignment{count} for {}",
         joined(wanted.keys())
     ));
+    // Log dirs come last, because a replica can move within a broker only once the reassignment has created it there.
     if plan.dirs.is_empty() {
         Ok(())
     } else {
@@ -78,6 +81,7 @@ pub fn patience(options: &Options) -> Result<Duration, Wrong> {
     Ok(Duration::from_millis(milliseconds))
 }
 
+/// Fails if the plan names a broker that the cluster does not list at the moment.
 async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), Wrong> {
     let known = client.brokers("listNodes").await?;
     let brokers: BTreeSet<NodeId> = wanted.values().flatten().copied().collect();
@@ -87,7 +91,7 @@ async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), W
     }
 }
 
-/// Returns the current replicas of the partitions that are to move.
+/// Returns the current replicas of the partitions that are to move. Fails if one of them does not exist.
 async fn current(client: &mut Client, wanted: &Assignment) -> Result<Assignment, Failure> {
     let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
     let mut current = moves::replicas(client, &topics).await?;

@@ -12,6 +12,8 @@ use ottla_remote::client::Client;
 use ottla_remote::client::partitions::TopicPartition;
 use std::collections::BTreeMap;
 
+/// Prints the current assignment of the topics in `text`, and a new one on the brokers in `--broker-list`. Nothing is
+/// changed in the cluster.
 pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), Wrong> {
     let list = options.text("broker-list")?.unwrap_or_default();
     let number = |id: &str| id.parse().map_err(|_| format!("For input string: \"{id}\""));
@@ -49,6 +51,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     Ok(())
 }
 
+/// Parses a file like `{"topics": [{"topic": "t"}], "version": 1}`.
 fn topics(text: &str) -> Result<Vec<String>, String> {
     let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
     plan::check_version(&json)?;
@@ -59,6 +62,8 @@ fn topics(text: &str) -> Result<Vec<String>, String> {
         .collect()
 }
 
+/// Returns those of the `wanted` brokers that the cluster lists, with their racks. With `with_racks`, either all of
+/// them or none must have a rack.
 async fn usable(client: &mut Client, wanted: &[NodeId], with_racks: bool) -> Result<Vec<UsableBroker>, Wrong> {
     let cluster = client.cluster(false).await?;
     let brokers = cluster
@@ -80,7 +85,8 @@ async fn usable(client: &mut Client, wanted: &[NodeId], with_racks: bool) -> Res
     }
 }
 
-/// Proposes new replicas, placed as the controller places those of new topics.
+/// Proposes new replicas, placed as the controller places those of new topics. The result is random and ignores where
+/// the replicas are now. Each topic keeps the replication factor of its first partition.
 fn propose(current: &Assignment, brokers: &[UsableBroker]) -> Result<Assignment, String> {
     let mut seed = [0; 32];
     system::fill_by_chance(&mut seed).map_err(|error| error.to_string())?;

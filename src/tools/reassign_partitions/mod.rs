@@ -1,4 +1,8 @@
 //! `kafka-reassign-partitions`: moves partitions between brokers, and replicas between the directories of a broker.
+//!
+//! The usual sequence is `--generate` for a plan, `--execute` to start it, and `--verify` until it is complete. Each of
+//! these actions, and `--cancel`, has a file. They share `plan.rs` for the JSON, `moves.rs` for moves between brokers
+//! (KIP-455), `dirs.rs` for moves between log dirs (KIP-113), and `throttles.rs`.
 
 mod arguments;
 mod cancel;
@@ -44,6 +48,7 @@ impl From<String> for Wrong {
     }
 }
 
+/// Runs the action. Errors after the check of the options go to standard output, with the exit code 1.
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let options = Options::parse(include_str!("../help/reassign-partitions.txt"), &arguments)?;
     arguments::check(&options)?;
@@ -91,7 +96,7 @@ fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-/// The replica of a partition on a broker.
+/// The replica of a partition on a broker. It is printed as `topic-partition-broker`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Replica {
     broker: NodeId,

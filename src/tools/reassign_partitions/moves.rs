@@ -33,6 +33,7 @@ pub async fn current(client: &mut Client) -> Result<Moves, Failure> {
     Ok(topics.collect())
 }
 
+/// Returns the text of `--list`.
 pub async fn listed(client: &mut Client) -> Result<String, Failure> {
     let moves = current(client).await?;
     if moves.is_empty() {
@@ -77,7 +78,8 @@ pub async fn replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<As
     Ok(found)
 }
 
-/// Starts reassignments; an entry without replicas cancels one. Returns the errors.
+/// Starts reassignments; an entry with `None` cancels one. Returns the partitions that were refused. If the response
+/// has an error for the whole request, all partitions get that error.
 pub async fn alter(
     client: &mut Client,
     wanted: &BTreeMap<TopicPartition, Option<Vec<NodeId>>>,

@@ -1,4 +1,10 @@
 //! The JSON plan that lists the replicas of each partition and their log dirs.
+//!
+//! `log_dirs` is optional, and has one entry for each replica:
+//!
+//! ```text
+//! {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2], "log_dirs": ["any", "/data"]}]}
+//! ```
 
 use crate::tools::reassign_partitions::{Replica, joined};
 use ottla_base::json::Json;
@@ -18,6 +24,7 @@ pub type Dirs = BTreeMap<Replica, String>;
 pub struct Plan {
     /// In the order of the file. A partition may occur twice, which `assignment` refuses.
     pub partitions: Vec<(TopicPartition, Vec<NodeId>)>,
+    /// The wanted log dirs. Replicas whose log dir is `any` are not included.
     pub dirs: Dirs,
 }
 
@@ -30,6 +37,8 @@ pub fn check_version(json: &Json) -> Result<(), String> {
 }
 
 impl Plan {
+    /// Parses a plan, and checks only its form. `--verify` and `--cancel` use it as it is, while `--execute` also calls
+    /// `assignment`.
     pub fn read(text: &str) -> Result<Plan, String> {
         let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
         check_version(&json)?;

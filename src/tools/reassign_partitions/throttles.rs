@@ -1,4 +1,6 @@
 //! Throttles reassignments. The rates are configs of brokers; the replicas that they apply to are configs of topics.
+//!
+//! The throttles (KIP-73) do not end with the reassignment. They stay until `--verify` or `--cancel` removes them.
 
 use crate::tools::configs::alter::{Changes, alter};
 use crate::tools::configs::entities::{BROKERS, TOPICS};
@@ -13,11 +15,14 @@ use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Broker configs, in bytes per second: for sending, and for receiving.
 const RATES: [&str; 2] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
 ];
+/// Broker config that limits copying between its own log dirs.
 const DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// Topic configs with lists of `partition:broker`: the replicas that send, and those that receive.
 const REPLICAS: [&str; 2] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
@@ -26,7 +31,8 @@ const REPLICAS: [&str; 2] = [
 /// For each partition, the brokers that send its data and those that receive it.
 type Flows = BTreeMap<TopicPartition, (BTreeSet<NodeId>, BTreeSet<NodeId>)>;
 
-/// Combines the reassignments that are under way with those to start.
+/// Combines the reassignments that are under way with those to start. All existing replicas count as senders, because
+/// any of them may become the leader. Only new replicas receive.
 fn flows(moves: &Moves, wanted: &Assignment, current: &Assignment) -> Flows {
     let mut flows: Flows = Flows::new();
     for (partition, moving) in moves {
@@ -36,6 +42,8 @@ fn flows(moves: &Moves, wanted: &Assignment, current: &Assignment) -> Flows {
     }
     for (partition, replicas) in wanted {
         let now = || current.get(partition).into_iter().flatten().copied().collect();
+        // If the partition is already moving, its senders stay the same: replicas that are still being added may not
+        // have the data.
         let from: BTreeSet<NodeId> = flows.remove(partition).map_or_else(now, |(from, _)| from);
         let to = replicas
             .iter()
@@ -62,7 +70,8 @@ fn unset(keys: &[&str]) -> Changes {
     }
 }
 
-/// Throttles moves between brokers.
+/// Throttles moves between brokers to `rate` bytes per second. The lists of replicas are replaced as a whole, so the
+/// moves that are already under way are included again.
 pub async fn limit(
     client: &mut Client,
     moves: &Moves,
@@ -108,7 +117,8 @@ pub async fn limit_dirs(client: &mut Client, brokers: &BTreeSet<NodeId>, rate: i
     Ok(())
 }
 
-/// Removes the throttles. Includes all brokers, because it is not known which of them took part.
+/// Removes the throttles. Includes all brokers, because it is not known which of them took part. On the topics of
+/// `partitions`, the lists of throttled replicas are deleted as a whole.
 pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeId>)]) -> Result<(), Failure> {
     let known = client.brokers("listNodes").await?;
     let known = known.iter().map(|(id, _)| *id);

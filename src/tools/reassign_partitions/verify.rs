@@ -11,6 +11,8 @@ use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Prints the state of each move in the plan in `text`, first between brokers and then between log dirs. Moves that are
+/// incomplete or went wrong are reported, but are no error.
 pub async fn run(client: &mut Client, text: &str, preserve_throttles: bool) -> Result<(), Wrong> {
     let plan = Plan::read(text)?;
     let moving = moves::current(client).await?;
@@ -38,6 +40,8 @@ pub async fn run(client: &mut Client, text: &str, preserve_throttles: bool) -> R
         .collect();
     let lines: Vec<&str> = states.iter().map(|(_, line)| line.as_str()).collect();
     say(lines.join("\n"));
+    // Any reassignment in the cluster keeps the throttles, even one of another plan, because the brokers' rates are
+    // shared.
     let done = moving.is_empty() && states.iter().all(|(done, _)| *done);
     if done && !preserve_throttles {
         throttles::clear(client, &plan.partitions).await?;
@@ -45,6 +49,7 @@ pub async fn run(client: &mut Client, text: &str, preserve_throttles: bool) -> R
     Ok(())
 }
 
+/// Returns the line for a partition that is not being moved. The order of the replicas counts, too.
 fn settled(partition: &TopicPartition, target: &Vec<NodeId>, current: &Vec<NodeId>) -> String {
     if current == target {
         format!("\nReassignment of partition {partition} is completed.")

@@ -15,8 +15,10 @@ const REPORTS: [&str; 4] = [
     "at-min-isr-partitions",
     "unavailable-partitions",
 ];
+/// Hint after the error for `--alter` with `--config`.
 const OTHER_TOOL: &str = " (To alter topic configurations, the kafka-configs tool can be used.)";
 
+/// Checks that there is exactly one action, and that the other options suit it. Also handles `--help` and `--version`.
 pub fn check(options: &Options) -> Result<(), Ended> {
     if options.is_empty() {
         return Err(options.usage("Create, delete, describe, or change a topic."));
@@ -37,6 +39,7 @@ pub fn check(options: &Options) -> Result<(), Ended> {
     check_together(options)
 }
 
+/// Checks that the action has the options that it needs.
 fn check_missing(options: &Options) -> Result<(), Ended> {
     if !options.has("bootstrap-server") {
         return Err(Ended::failed("--bootstrap-server must be specified"));
@@ -63,6 +66,7 @@ fn check_missing(options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
+/// Checks that each option is given only with the actions that it belongs to, and not with options that contradict it.
 fn check_together(options: &Options) -> Result<(), Ended> {
     let all_but = |allowed: &[&str]| -> Vec<&'static str> {
         ACTIONS
@@ -95,11 +99,13 @@ fn check_together(options: &Options) -> Result<(), Ended> {
 /// A topic to create or change.
 pub struct TopicSpec {
     pub name: String,
+    /// `None` if `--partitions` is not given. A new topic then gets the broker's default.
     pub partitions: Option<i32>,
     /// The replication factor as given. It may be out of range, which `check` reports.
     factor: Option<i32>,
+    /// The same value as the protocol needs it. `None` if it is not given or does not fit.
     pub replication_factor: Option<i16>,
-    /// The brokers of each partition.
+    /// The brokers of each partition, in the order of the partitions. It is empty without `--replica-assignment`.
     pub assignment: Vec<Vec<NodeId>>,
     pub configs: Properties,
 }
@@ -121,6 +127,7 @@ impl TopicSpec {
         })
     }
 
+    /// Checks the ranges of the replication factor and of the number of partitions.
     pub fn check(&self) -> Result<(), Ended> {
         if self
             .factor
@@ -138,7 +145,8 @@ impl TopicSpec {
     }
 }
 
-/// Parses a text like `1:2,2:3`: the first partition has replicas on brokers 1 and 2, the second on 2 and 3.
+/// Parses a text like `1:2,2:3`: the first partition has replicas on brokers 1 and 2, the second on 2 and 3. All
+/// partitions must have the same number of replicas, and none may list a broker twice.
 fn read_assignment(text: &str) -> Result<Vec<Vec<NodeId>>, Ended> {
     let mut partitions: Vec<Vec<NodeId>> = Vec::new();
     for partition in text.trim_end_matches(',').split(',') {

@@ -1,4 +1,7 @@
 //! `kafka-topics --describe`: prints topics with their partitions.
+//!
+//! The partitions come from DescribeTopicPartitions, which returns them in pages. Metadata is used instead for older
+//! brokers and for `--topic-id`. Configs and reassignments need a request each.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -38,18 +41,23 @@ struct Described {
 /// A partition to print.
 struct Partition {
     index: i32,
+    /// Negative if the partition has no leader.
     leader: NodeId,
     replicas: Vec<NodeId>,
     isr: Vec<NodeId>,
     /// Eligible leader replicas (KIP-966). Older brokers do not return them.
     eligible: Option<Vec<NodeId>>,
+    /// The last known eligible leader replicas. `None` in the same cases as `eligible`.
     last_eligible: Option<Vec<NodeId>>,
 }
 
 /// Reassignments that are under way, by topic and partition.
 type Moves = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
+/// Prints a line for each topic and for each of its partitions. `--topics-with-overrides` prints only the lines of
+/// topics, and the options in `Only` print only those of partitions.
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+    // An id that is invalid or zero is ignored, and `--topic` decides.
     let id = options
         .text("topic-id")?
         .map(Uuid::parse)
@@ -107,10 +115,13 @@ impl Only {
         }
     }
 
+    /// Whether none of these options is given, so that each topic is printed with its own line and all partitions.
     fn whole_topics(&self) -> bool {
         !(self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr)
     }
 
+    /// Whether a partition is in any of the selected states. `least` is the topic's `min.insync.replicas`, and `alive`
+    /// lists the live brokers.
     fn shows(
         &self,
         partition: &Partition,
@@ -129,6 +140,8 @@ impl Only {
 
 /// Returns the number of replicas. Those that a reassignment is still adding do not count.
 fn replication_factor(partition: &Partition, moving: Option<&OngoingPartitionReassignment>) -> usize {
+    // Metadata and reassignments come from separate requests and may disagree. Use the reassignment only if the
+    // partition has one of the replicas that it changes.
     let under_way = |moving: &&OngoingPartitionReassignment| {
         let mut changing = moving.adding_replicas.iter().chain(&moving.removing_replicas);
         changing.any(|id| partition.replicas.contains(id))
@@ -139,6 +152,8 @@ fn replication_factor(partition: &Partition, moving: Option<&OngoingPartitionRea
     }
 }
 
+/// Formats the line of a topic. Its replication factor is that of the first partition, and the id is left out if the
+/// broker is too old to have one.
 fn line_of_topic(topic: &Described, configs: &DescribeConfigsResult, moves: &Moves) -> String {
     let factor = topic.partitions.first().map_or(0, |first| {
         replication_factor(first, moves.get(&(topic.name.clone(), first.index)))
@@ -164,6 +179,7 @@ fn overridden(configs: &DescribeConfigsResult) -> String {
     shown.collect::<Vec<_>>().join(",")
 }
 
+/// Formats the line of a partition. `Elr` and `LastKnownElr` are `N/A` if the response did not have them.
 fn line_of_partition(topic: &str, partition: &Partition, moving: Option<&OngoingPartitionReassignment>) -> String {
     let leader = match partition.leader {
         ..0 => "none".to_owned(),
@@ -189,6 +205,7 @@ fn list<T: Display>(entries: &[T]) -> String {
     entries.iter().map(T::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// Describes the topics that `--topic` selects, or all topics without that option.
 async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described>, Ended> {
     let names: Vec<String> = existing(client, options)
         .await?
@@ -211,6 +228,8 @@ async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described
     }
 }
 
+/// Sends DescribeTopicPartitions until the response has no cursor. `names` must be sorted, and `page` limits the
+/// partitions in one response.
 async fn in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Vec<Described>, Failure> {
     let wanted = names.iter().map(|name| TopicRequest {
         name: name.as_str().into(),
@@ -247,6 +266,7 @@ async fn in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Ve
         let Some(next) = answer.next_cursor else {
             return Ok(topics);
         };
+        // Leave out the topics before the cursor, which are complete.
         request.topics.retain(|topic| topic.name >= next.topic_name);
         request.cursor = Some(partitions_request::Cursor {
             topic_name: next.topic_name,
@@ -255,6 +275,7 @@ async fn in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Ve
     }
 }
 
+/// Describes the topic with this id. A missing one is an error unless `--if-exists` is given.
 async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<Described>, Ended> {
     let known = all_topics(client).await?.topics;
     let shown = |internal: bool| !(internal && options.has("exclude-internal"));
@@ -275,6 +296,7 @@ async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<D
     Ok(by_metadata(client, vec![wanted]).await?)
 }
 
+/// Describes topics with a Metadata request, which does not return eligible leader replicas.
 async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> Result<Vec<Described>, Failure> {
     let request = MetadataRequest {
         topics: Some(topics),
@@ -304,6 +326,7 @@ async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> 
     Ok(described)
 }
 
+/// Fetches the reassignments of these topics. Returns none if the broker is too old for the request.
 async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, Ended> {
     if topics.is_empty() {
         return Ok(Moves::new());

@@ -1,4 +1,6 @@
 //! `kafka-topics`: creates, deletes, describes and changes topics.
+//!
+//! For every action but `--create`, `--topic` is a regular expression, so one command can change or delete many topics.
 
 mod arguments;
 mod describe;
@@ -24,6 +26,7 @@ use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::metadata_response::MetadataResponse;
 use regex::Regex;
 
+/// Printed when a topic with a period or an underscore in its name is created.
 const COLLIDE: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. \
                        To avoid issues it is best to use either, but not both.";
 
@@ -52,6 +55,7 @@ async fn act(mut client: Client, options: &Options) -> Result<(), Ended> {
     }
 }
 
+/// Creates one topic. With `--if-not-exists`, a topic that already exists is no error and prints nothing.
 async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let wanted = TopicSpec::read(options)?;
     if wanted.name.contains(['.', '_']) {
@@ -64,6 +68,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
         value: Some(value.as_str().into()),
     });
     let assigned = !wanted.assignment.is_empty();
+    // -1 means the broker's default. With an explicit assignment, the protocol requires -1 for both numbers.
     let topic = CreatableTopic {
         name: wanted.name.into(),
         num_partitions: wanted.partitions.filter(|_| !assigned).unwrap_or(-1),
@@ -91,6 +96,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
+/// `--alter`: raises the number of partitions of all matching topics to `--partitions`.
 async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let wanted = TopicSpec::read(options)?;
     let topics = existing(client, options).await?;
@@ -99,6 +105,7 @@ async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), En
     }
     let mut asked = Vec::with_capacity(topics.len());
     for (name, partitions) in topics {
+        // `--replica-assignment` lists all partitions, but the request takes only the new ones.
         let added = wanted.assignment.iter().skip(partitions);
         let assignments = added.map(|brokers| CreatePartitionsAssignment {
             broker_ids: brokers.clone(),
@@ -121,6 +128,7 @@ async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), En
     Ok(())
 }
 
+/// Deletes all matching topics with one request. Prints nothing if that succeeds.
 async fn delete(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let topics = existing(client, options).await?;
     if topics.is_empty() {
@@ -132,6 +140,7 @@ async fn delete(client: &mut Client, options: &Options) -> Result<(), Ended> {
         topic_id: Uuid::ZERO,
     });
     let request = DeleteTopicsRequest {
+        // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
         topics: states.collect(),
         topic_names: names.map(Into::into).collect(),
         timeout_ms: 30_000,
@@ -174,11 +183,13 @@ async fn matching(client: &mut Client, options: &Options) -> Result<Vec<(String,
     Ok(topics)
 }
 
+/// Fetches the metadata of all topics, including the internal ones.
 pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, Failure> {
     client.topics("listTopics", None).await
 }
 
-/// Compiles a list of topic names or regular expressions, separated by commas.
+/// Compiles a list of topic names or regular expressions, separated by commas. The result matches only whole names.
+/// Spaces, and quotes around the list, are removed.
 pub fn pattern(text: &str) -> Result<Regex, Ended> {
     let text = text.trim().replace(',', "|").replace(' ', "");
     let text = text.trim_matches(['"', '\'']);

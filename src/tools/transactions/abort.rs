@@ -1,4 +1,7 @@
 //! `kafka-transactions abort` and `forceTerminateTransaction`: end transactions.
+//!
+//! They work in different ways. `abort` bypasses the coordinator and writes a marker to one partition.
+//! `forceTerminateTransaction` asks the coordinator, which ends the transaction on all of its partitions.
 
 use crate::tools::commands::Arguments;
 use crate::tools::ended::Ended;
@@ -13,17 +16,20 @@ use ottla_schema::init_producer_id_response::InitProducerIdResponse;
 use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
 
+/// The error if neither `--start-offset` nor `--producer-id` is given.
 const UNNAMED: &str = "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with \
                        --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)";
 
 /// The producer whose transaction is to be aborted.
 struct Producer {
     id: i64,
+    /// The partition refuses a marker with a lower coordinator epoch than it has already seen.
     epoch: i16,
     coordinator_epoch: i32,
 }
 
-/// Aborts a hanging transaction by writing the marker that its coordinator will never write.
+/// Aborts a hanging transaction by writing the marker that its coordinator will never write. The transaction is
+/// identified by `--start-offset`, or by the producer's id and epochs for brokers that cannot describe their producers.
 pub async fn hanging(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
     let partition = producers::wanted(arguments);
     let missing = |option: &str| Ended::failed(format!("Missing required argument {option}"));
@@ -59,6 +65,7 @@ pub async fn hanging(client: &mut Client, arguments: &Arguments) -> Result<(), E
     })
 }
 
+/// Finds the producer whose open transaction begins at this offset of the partition.
 async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64) -> Result<Producer, Ended> {
     let known = producers::producers(client, partition, None).await;
     let known = known.map_err(|failure| {
@@ -82,6 +89,7 @@ async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64
     })
 }
 
+/// Sends WriteTxnMarkers with an ABORT marker to the partition's leader, as a coordinator would.
 async fn write_marker(client: &mut Client, partition: &TopicPartition, producer: &Producer) -> Result<(), Failure> {
     let leader = producers::leader(client, partition).await?;
     let request = WriteTxnMarkersRequest {

@@ -1,4 +1,9 @@
-//! `kafka-transactions find-hanging`: finds transactions that are open on a partition although their coordinator does not know them.
+//! `kafka-transactions find-hanging`: finds transactions that are open on a partition although their coordinator does
+//! not know them.
+//!
+//! Such a transaction keeps the last stable offset from advancing, so consumers with `read_committed` get stuck
+//! (KIP-664). The search has three steps: `scope` selects the partitions, `open` finds their old open transactions, and
+//! `unknown_to_coordinators` drops those that a coordinator will still end.
 
 use crate::tools::commands::Arguments;
 use crate::tools::ended::Ended;
@@ -15,13 +20,17 @@ use ottla_schema::describe_producers_response::ProducerState;
 use ottla_schema::list_transactions_request::ListTransactionsRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// One minute in milliseconds.
 const MINUTE: i64 = 60_000;
-/// Default of `--max-transaction-timeout`.
+/// Default of `--max-transaction-timeout`, in minutes. It equals the default of the broker's
+/// `transaction.max.timeout.ms`.
 const USUAL_MINUTES: i64 = 15;
 
 /// Open transactions by producer id, with the partitions that they are open on.
 type Open = BTreeMap<i64, Vec<(TopicPartition, ProducerState)>>;
 
+/// Prints the hanging transactions of a topic or a broker. Nothing is aborted: the table has the values that the
+/// command `abort` needs.
 pub async fn find(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
     let topic = arguments.text("--topic");
     let broker: Option<NodeId> = arguments.number("--broker-id");
@@ -79,7 +88,7 @@ async fn scope(client: &mut Client, topic: Option<&str>, broker: Option<NodeId>)
     Ok(found)
 }
 
-/// Finds transactions that have been open for more than `longest` milliseconds.
+/// Finds open transactions whose producer has written nothing to the partition for more than `longest` milliseconds.
 async fn open(
     client: &mut Client,
     searched: &[TopicPartition],
@@ -90,6 +99,7 @@ async fn open(
     for partition in searched {
         for producer in producers(client, partition, broker).await? {
             let late = system::date().saturating_sub(producer.last_timestamp) > longest;
+            // A start offset of -1 means that the producer has no open transaction here.
             if late && producer.current_txn_start_offset >= 0 {
                 let transactions = open.entry(producer.producer_id).or_default();
                 transactions.push((partition.clone(), producer));
@@ -99,7 +109,8 @@ async fn open(
     Ok(open)
 }
 
-/// Selects the hanging transactions. If a coordinator still lists the partition, it will end the transaction there itself.
+/// Selects the hanging transactions. If a coordinator still lists the partition, it will end the transaction there
+/// itself.
 async fn unknown_to_coordinators(
     client: &mut Client,
     open: Open,
@@ -125,6 +136,8 @@ async fn unknown_to_coordinators(
         .map(|(_, state)| (state.producer_id, state.transactional_id.into()))
         .collect();
     for (producer, transactions) in open {
+        // The partitions on which the coordinator will end this producer's transaction. There are none if no
+        // coordinator knows the producer.
         let expected = match ids.get(&producer) {
             None => Vec::new(),
             Some(id) => match state_of(client, id).await {

@@ -1,4 +1,7 @@
 //! `kafka-transactions`: lists, describes and aborts transactions, and finds hanging ones.
+//!
+//! `list` and `describe` show what the coordinators know, and `describe-producers` what a partition knows.
+//! `find-hanging` compares the two views, and `abort` repairs what it finds.
 
 mod abort;
 mod hanging;
@@ -59,13 +62,15 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     }
 }
 
+/// Ends the tool with the wording that Kafka's tool has for all failed requests.
 fn failed(what: impl std::fmt::Display, failure: &Failure) -> Ended {
     Ended::failed(format!(
         "{what}: {failure}. Enable debug logging for additional detail."
     ))
 }
 
-/// Fetches all transactions that match the request, with their coordinators.
+/// Fetches all transactions that match the request, with their coordinators. Every broker is asked, because each knows
+/// only the transactions that it coordinates.
 async fn listings(
     client: &mut Client,
     request: &ListTransactionsRequest,
@@ -89,6 +94,7 @@ async fn listings(
 async fn list(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
     let pattern = arguments.text("--transactional-id-pattern");
     let request = ListTransactionsRequest {
+        // -1 lists transactions regardless of how long they have been running.
         duration_filter: arguments.number("--duration-filter").unwrap_or(-1),
         transactional_id_pattern: pattern.map(Into::into),
         ..ListTransactionsRequest::default()
@@ -134,6 +140,7 @@ async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::T
     Ok((client.coordinator("describeTransactions", of).await?, state))
 }
 
+/// Returns the partitions that take part in a transaction, in the order in which Kafka's tool prints them.
 fn partitions(state: &described::TransactionState) -> Vec<TopicPartition> {
     let partitions = state.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -144,6 +151,7 @@ fn partitions(state: &described::TransactionState) -> Vec<TopicPartition> {
     partitions
 }
 
+/// Prints one transaction. Start time and duration are `None` if no transaction is open.
 async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
     let id = arguments.text("--transactional-id").unwrap_or_default();
     let what = format!("Failed to describe transaction state of transactional-id `{id}`");

@@ -42,6 +42,7 @@ pub async fn producers(
     Ok(found.active_producers)
 }
 
+/// Looks up the leader of a partition. Fails if the partition does not exist or has no leader.
 pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<NodeId, Failure> {
     let leaders = client.leaders(&BTreeSet::from([partition.topic.as_str()])).await?;
     let missing = match leaders.get(partition) {
@@ -52,6 +53,8 @@ pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<N
     Failure::check(missing.code(), None).map(|()| -1)
 }
 
+/// Prints a row for each producer that the partition remembers. With `--broker-id`, that replica is asked instead of
+/// the leader.
 pub async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
     let partition = wanted(arguments);
     let broker = arguments.number("--broker-id");
