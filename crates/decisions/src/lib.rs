@@ -1,4 +1,15 @@
 //! The decisions of brokers, controllers and coordinators, as state machines without any input or output.
+//!
+//! Nothing in this crate touches a file or a socket, and time and random numbers are arguments. The crate `node` calls
+//! these state machines and carries out what they decide. So a test can replay any sequence of events exactly.
+//!
+//! - `metadata`: the cluster as an immutable image, and the records that change it. Begin here; most others read it.
+//! - `controller`: turns admin requests and broker heartbeats into metadata records.
+//! - `group`: the group coordinator, with both rebalance protocols and the committed offsets.
+//! - `transaction`: the transaction coordinator.
+//! - `raft`: the formats of the metadata log, and how an observer follows that log.
+//! - `auth`: SASL logins and ACLs.
+//! - `quota`: how much a client may use, and how long it is throttled.
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 

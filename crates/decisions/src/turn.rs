@@ -4,7 +4,10 @@ use crate::metadata::World;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::Timestamp;
 
-/// The state of the cluster, and the decision that is being made.
+/// One step of a coordinator: it reads the `World` and collects records, replies and timers in a `Decision`.
+///
+/// The functions that handle a command pass the turn along and add to it. Nothing is written or sent until the state
+/// machine returns the decision to the runtime.
 pub struct Turn<'a, M: Machine> {
     pub world: &'a World,
     pub decision: Decision<M>,
@@ -37,7 +40,7 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.decision.replies.push((ticket, reply));
     }
 
-    /// Sets a timer, or moves it to a new time.
+    /// Sets a timer to expire `after_ms` from now. If the timer is already set, the new time replaces the old one.
     pub fn set_timer(&mut self, timer: M::Timer, after_ms: impl Into<i64>) {
         let at = self.world.uptime + after_ms.into().max(0);
         self.decision.timers.push((timer, Some(at)));

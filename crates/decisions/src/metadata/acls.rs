@@ -9,28 +9,33 @@ use std::sync::Arc;
 
 /// Resource name that matches every resource of its type, if the pattern is literal.
 pub const WILDCARD: &str = "*";
-/// Kafka's codes of the two pattern types that a stored ACL can have.
+/// Kafka's code of the pattern type LITERAL: the ACL applies to the resource with exactly its name.
 pub const LITERAL: i8 = 3;
+/// Kafka's code of the pattern type PREFIXED: the ACL applies to all resources whose names begin with its name.
 pub const PREFIXED: i8 = 4;
 /// Principal that matches all users.
 pub const EVERYBODY: &str = "User:*";
 
-/// All ACLs of the cluster.
+/// All ACLs of the cluster. Every authorization looks them up by resource, while DescribeAcls and DeleteAcls can also
+/// ask by principal. The three maps share the same entries.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls {
     by_id: OrdMap<Uuid, Arc<Acl>>,
     /// By resource type and resource name. The entries of one resource are sorted by `order`.
     by_resource: OrdMap<(i8, CompactString), Arc<Vec<Entry>>>,
+    /// By principal and ACL id, so that the ACLs of one principal form a range.
     by_principal: OrdMap<(CompactString, Uuid), Arc<Acl>>,
 }
 
+/// An ACL with its id.
 type Entry = (Uuid, Arc<Acl>);
 
-/// Access control entries for a resource.
+/// The result of `Acls::about`: the ACLs that decide whether one principal may access one resource.
 #[derive(Default)]
 pub struct About<'a> {
     /// Whether there are entries for the resource, including those of other principals.
     pub exists: bool,
+    /// The ACLs that name the principal or all users. The caller still has to compare host and operation.
     pub lists: Vec<&'a Acl>,
 }
 
@@ -39,6 +44,7 @@ fn order(acl: &Acl) -> (i8, &str) {
     (acl.pattern_type, &acl.principal)
 }
 
+/// The entries with this pattern type and principal. `acls` must be sorted by `order`.
 fn of_order<'a>(acls: &'a [Entry], wanted: (i8, &str)) -> &'a [Entry] {
     let from = acls.partition_point(|(_, acl)| order(acl) < wanted);
     let rest = acls.get(from..).unwrap_or_default();
@@ -51,11 +57,13 @@ impl Acls {
         self.by_id.iter()
     }
 
-    /// Whether both are the same version. Compares only a pointer, not the entries.
+    /// Whether both are clones of the same set, with no change in between. Compares only a pointer, so equal sets that
+    /// were built separately give `false`.
     pub fn is_same(&self, other: &Acls) -> bool {
         self.by_id.ptr_eq(&other.by_id)
     }
 
+    /// Whether an ACL with the same content exists, under any id.
     pub fn contains(&self, acl: &Acl) -> bool {
         let key = (acl.resource_type, acl.resource_name.clone());
         let same = self.by_resource.get(&key);
@@ -87,6 +95,7 @@ impl Acls {
         same.flatten().flat_map(|same| same.iter()).map(|(id, acl)| (id, acl))
     }
 
+    /// Adds the ACL to all three indexes. It replaces an ACL with the same id.
     pub(super) fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
@@ -116,7 +125,8 @@ impl Acls {
         }
     }
 
-    /// Entries for a resource of this type, by its name, a prefix or the wildcard, that apply to this principal or to all users.
+    /// Entries for a resource of this type, by its name, a prefix or the wildcard, that apply to this principal or to
+    /// all users.
     pub fn about(&self, resource_type: i8, name: &str, principal: &str) -> About<'_> {
         let mut found = About::default();
         // All prefixes of the name sort before it, the longest one last. So the search goes backwards from the name.
@@ -131,6 +141,8 @@ impl Acls {
             }
             let shared = shared_beginning(name, pattern);
             if shared.len() < pattern.len() {
+                // This pattern is not a prefix of the name. No prefix can be longer than the part that both have in
+                // common, so the search jumps there.
                 rest = shared;
                 continue;
             }
@@ -155,6 +167,7 @@ impl Acls {
 }
 
 impl<'a> About<'a> {
+    /// Adds those entries of one resource name that have this pattern type and apply to the principal.
     fn add(&mut self, acls: &'a [Entry], pattern_type: i8, principal: &str) {
         let from = acls.partition_point(|(_, acl)| acl.pattern_type < pattern_type);
         self.exists |= acls.get(from).is_some_and(|(_, acl)| acl.pattern_type == pattern_type);
@@ -165,6 +178,7 @@ impl<'a> About<'a> {
     }
 }
 
+/// The longest common prefix of both strings.
 fn shared_beginning<'a>(name: &'a str, other: &str) -> &'a str {
     let same = name
         .char_indices()

@@ -6,19 +6,24 @@ use ottla_base::types::{NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-/// What has changed since the last published image.
+/// The parts of the image that have changed since it was last published. Each `bool` says whether anything in that part
+/// has changed; the new values are in the image.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
+    /// Ids of new topics. A topic that was created and deleted again in between is only in `topics_deleted`.
     pub topics_created: BTreeSet<Uuid>,
     /// The topics in their last state before the deletion.
     pub topics_deleted: Vec<Arc<Topic>>,
     /// Partitions that were created or changed, by topic id and index. Partitions of deleted topics are not included.
     pub partitions: BTreeSet<(Uuid, PartitionId)>,
+    /// Resources whose dynamic configs were set or removed, including those of deleted topics.
     pub configs: BTreeSet<ConfigResource>,
+    /// Brokers whose registration was added, changed or removed. Fencing and unfencing count as changes.
     pub brokers: BTreeSet<NodeId>,
     pub controllers: bool,
     pub features: bool,
     pub quotas: bool,
+    /// SCRAM credentials that were set or removed, by user name and mechanism number.
     pub scram: BTreeSet<(CompactString, i8)>,
     pub acls: bool,
     pub tokens: bool,

@@ -15,16 +15,18 @@ use std::collections::BTreeMap;
 /// Values that are set on one resource. A key that is missing has its default.
 pub type ConfigMap = BTreeMap<CompactString, CompactString>;
 
-/// Address of a broker on one listener.
+/// The address of a broker or controller on one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
+    /// The listener's name, such as `PLAINTEXT`. A client is given the addresses for the listener that it came in on.
     pub listener: CompactString,
     pub host: CompactString,
     pub port: u16,
+    /// Kafka's id of the protocol: 0 is PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT and 3 SASL_SSL.
     pub security_protocol: i16,
 }
 
-/// Range of feature levels that a node supports.
+/// The levels of one feature that a node supports. Both ends are included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
     pub min: i16,
@@ -37,16 +39,24 @@ impl VersionRange {
     }
 }
 
-/// A registered broker.
+/// A registered broker: its RegisterBrokerRecord with all later changes applied. A broker that stops remains registered
+/// until an administrator unregisters it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Broker {
     pub id: NodeId,
+    /// The broker epoch. Requests to the controller carry it, so that those of an earlier registration can be refused.
     pub epoch: i64,
+    /// A random id of the broker's process. A new one tells the controller that the broker has restarted.
     pub incarnation: Uuid,
     pub endpoints: Vec<Endpoint>,
+    /// The levels that the broker supports, by feature name. The controller finalizes no level outside of them.
     pub features: BTreeMap<CompactString, VersionRange>,
+    /// The broker's `broker.rack`. The replicas of a new partition are spread over the racks.
     pub rack: Option<CompactString>,
+    /// A fenced broker is hidden from clients and cannot be elected. A broker is fenced from its registration until it
+    /// has caught up with the metadata log, and when its session has timed out.
     pub fenced: bool,
+    /// Whether the broker has asked to shut down. It remains set until a new process of the broker registers.
     pub in_controlled_shutdown: bool,
     /// Log directories that are online, sorted.
     pub directories: Vec<Uuid>,
@@ -80,6 +90,7 @@ impl Broker {
         }
     }
 
+    /// The record that restores this registration in its current state, for a snapshot.
     pub fn to_record(&self) -> RegisterBrokerRecord {
         let endpoint = |endpoint: &Endpoint| broker_record::BrokerEndpoint {
             name: endpoint.listener.clone(),
@@ -107,6 +118,7 @@ impl Broker {
         }
     }
 
+    /// Whether the broker may become a leader or join an ISR (KIP-841).
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -115,7 +127,8 @@ impl Broker {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
     }
 
-    /// Whether a replica in this log dir is online. A broker that registered before log dirs had ids lists none; all its log dirs count as online.
+    /// Whether a replica in this log dir is online. A broker that registered before log dirs had ids lists none; all
+    /// its log dirs count as online.
     pub fn has_online(&self, id: Uuid) -> bool {
         match id {
             directory::UNASSIGNED | directory::MIGRATING => true,
@@ -124,6 +137,7 @@ impl Broker {
         }
     }
 
+    /// Returns `false` only if all online log dirs of the broker are cordoned.
     pub fn takes_new_replicas(&self) -> bool {
         match &self.cordoned {
             None => true,
@@ -145,11 +159,13 @@ impl From<&broker_record::BrokerEndpoint> for Endpoint {
     }
 }
 
-/// A registered controller.
+/// A registered controller. This is only its entry in the image; the controller's logic is in `crate::controller`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Controller {
     pub id: NodeId,
+    /// A random id of the controller's process.
     pub incarnation: Uuid,
+    /// A leftover of the migration from ZooKeeper. It is kept so that snapshots repeat what the log contained.
     pub zk_migration_ready: bool,
     pub endpoints: Vec<Endpoint>,
     pub features: BTreeMap<CompactString, VersionRange>,
@@ -206,12 +222,15 @@ impl Controller {
 pub enum ResourceKind {
     Topic,
     Broker,
+    /// The log levels of one broker. The controller refuses to store them.
     BrokerLogger,
+    /// A subscription to client metrics (KIP-714).
     ClientMetrics,
     Group,
 }
 
 impl ResourceKind {
+    /// The number that stands for this type in requests and in a ConfigRecord.
     pub fn code(self) -> i8 {
         match self {
             ResourceKind::Topic => 2,
@@ -257,12 +276,14 @@ impl ConfigResource {
         ConfigResource::new(ResourceKind::Broker, id.to_string())
     }
 
+    /// The cluster-wide defaults, which apply to every broker that has no value of its own.
     pub fn all_brokers() -> ConfigResource {
         ConfigResource::new(ResourceKind::Broker, "")
     }
 }
 
-/// The entity that a quota applies to: types and names, sorted by type. The name `None` stands for the default of its type.
+/// The entity that a quota applies to: types and names, sorted by type. The name `None` stands for the default of its
+/// type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity(pub Vec<(CompactString, Option<CompactString>)>);
 
@@ -293,8 +314,11 @@ impl QuotaEntity {
 #[derive(Clone, PartialEq)]
 pub struct ScramCredential {
     pub salt: Bytes,
+    /// StoredKey of RFC 5802, with which the server verifies the client's proof.
     pub stored_key: Bytes,
+    /// ServerKey of RFC 5802, with which the server signs its final message.
     pub server_key: Bytes,
+    /// Number of PBKDF2 iterations with which the password was salted.
     pub iterations: i32,
 }
 
@@ -305,13 +329,16 @@ impl std::fmt::Debug for ScramCredential {
     }
 }
 
-/// An access control entry.
+/// An access control entry together with its resource pattern. The numbers are Kafka's codes, as in the record; `auth`
+/// has enums for them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Acl {
     pub resource_type: i8,
     pub resource_name: CompactString,
     pub pattern_type: i8,
+    /// Written `Type:name`, such as `User:alice`.
     pub principal: CompactString,
+    /// The client's IP address, or `*` for all.
     pub host: CompactString,
     pub operation: i8,
     pub permission_type: i8,

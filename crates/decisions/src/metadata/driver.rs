@@ -11,11 +11,14 @@ use ottla_base::record::compress::Compression;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+/// A state machine with its simulated surroundings. Every record is committed at once.
 pub struct Driver<M: Machine> {
     pub machine: M,
     pub world: World,
+    /// Key and value of each record that was written. `None` is a tombstone.
     pub log: Vec<(Bytes, Option<Bytes>)>,
     pub timers: BTreeMap<M::Timer, Uptime>,
+    /// Replies that the test has not taken yet.
     pub answers: HashMap<Ticket, M::Reply>,
     /// Commands that have no answer yet.
     pub asked: BTreeSet<Ticket>,
@@ -31,6 +34,7 @@ where
         Driver::with(&[])
     }
 
+    /// Starts with an empty log and these broker properties.
     pub fn with(config: &[(&str, &str)]) -> Driver<M> {
         let given: Properties = config
             .iter()
@@ -81,6 +85,8 @@ where
         });
     }
 
+    /// Does what the runtime does with a decision, but runs background tasks at once. It also asserts that the records
+    /// can be decoded again and fit into one batch, and that no command is answered twice.
     fn carry_out(&mut self, decision: Decision<M>) {
         let mut batch = BatchBuilder::new(BatchSpec::default());
         for record in &decision.records {
@@ -115,6 +121,7 @@ where
         self.latest
     }
 
+    /// Sends a command whose reply may come later. The reply appears in `answers` under the returned ticket.
     pub fn ask(&mut self, command: M::Command) -> Ticket {
         let ticket = Ticket(self.fresh_number());
         self.asked.insert(ticket);
@@ -123,11 +130,13 @@ where
         ticket
     }
 
+    /// Sends a command and returns its reply. Panics if the reply does not come at once.
     pub fn run(&mut self, command: M::Command) -> M::Reply {
         let ticket = self.ask(command);
         self.answers.remove(&ticket).expect("an answer at once")
     }
 
+    /// Advances the clock, and runs the timers that become due in their order.
     pub fn sleep(&mut self, milliseconds: i64) {
         let until = self.world.uptime + milliseconds;
         while self.run_next_timer(until) {}

@@ -1,4 +1,8 @@
-//! The state of the cluster at one offset of the metadata log. Clones are cheap, because they share all unchanged parts.
+//! The state of the cluster at one offset of the metadata log. Clones are cheap, because they share all unchanged
+//! parts.
+//!
+//! The maps are persistent data structures: a change copies only the path to the changed entry. Only `Replay` changes
+//! an image, so a reader that holds one sees a consistent state for as long as it likes.
 
 use crate::metadata::{
     Acls, Broker, ConfigMap, ConfigResource, Controller, DelegationToken, MetadataVersion, Partition, QuotaEntity,
@@ -14,6 +18,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Topic {
     pub name: CompactString,
+    /// A random id (KIP-516). A topic that is deleted and created again has the same name but a new id.
     pub id: Uuid,
     /// Sorted by partition index. There are no gaps once all partition records have been applied.
     pub(super) partitions: Vec<Arc<Partition>>,
@@ -28,7 +33,8 @@ impl Topic {
         &self.partitions
     }
 
-    /// Finds the position of a partition in the list, or the position to insert it at. Normally the position equals the partition index.
+    /// Finds the position of a partition in the list, or the position to insert it at. Normally the position equals the
+    /// partition index.
     pub(super) fn find(&self, index: PartitionId) -> Result<usize, usize> {
         if let Ok(place) = usize::try_from(index)
             && self
@@ -43,22 +49,28 @@ impl Topic {
     }
 }
 
-/// The state of the cluster.
+/// The metadata of the whole cluster at one offset of the metadata log: topics, nodes, configs, ACLs and features.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Image {
     /// Offset of the last applied record; -1 before the first one.
     pub offset: Offset,
     /// Leader epoch of the controller that wrote that record.
     pub epoch: LeaderEpoch,
+    /// Topic ids by topic name. The map is ordered, so that topics can be listed by name.
     pub(super) names: OrdMap<CompactString, Uuid>,
     pub(super) topics: HashMap<Uuid, Arc<Topic>>,
     pub(super) brokers: OrdMap<NodeId, Arc<Broker>>,
     pub(super) controllers: OrdMap<NodeId, Arc<Controller>>,
+    /// Dynamic configs. A resource without any values has no entry.
     pub(super) configs: HashMap<ConfigResource, Arc<ConfigMap>>,
+    /// For each entity its quotas by key, such as `producer_byte_rate`.
     pub(super) quotas: OrdMap<QuotaEntity, Arc<BTreeMap<CompactString, f64>>>,
+    /// By user name and mechanism number.
     pub(super) scram: OrdMap<(CompactString, i8), ScramCredential>,
     pub(super) acls: Acls,
+    /// Delegation tokens by token id.
     pub(super) tokens: OrdMap<CompactString, Arc<DelegationToken>>,
+    /// Finalized feature levels. A feature at level 0 has no entry.
     pub(super) features: OrdMap<CompactString, i16>,
     /// First id of the next block; -1 before any block was allocated.
     pub(super) next_producer_id: i64,
@@ -120,6 +132,7 @@ impl Image {
         self.brokers.get(&id)
     }
 
+    /// All registered brokers in the order of their ids, including fenced ones.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.brokers.values()
     }
@@ -137,6 +150,7 @@ impl Image {
         self.configs.get(resource)
     }
 
+    /// The values that the topic overrides. Defaults from the broker's configuration are not included.
     pub fn topic_config(&self, name: &str) -> Option<&Arc<ConfigMap>> {
         self.configs.get(&ConfigResource::topic(name))
     }
@@ -145,6 +159,7 @@ impl Image {
         self.configs.iter()
     }
 
+    /// The quotas that are set on exactly this entity. There is no fallback to a default entity.
     pub fn quota(&self, entity: &QuotaEntity) -> Option<&Arc<BTreeMap<CompactString, f64>>> {
         self.quotas.get(entity)
     }
@@ -191,6 +206,7 @@ impl Image {
             .map(|level| MetadataVersion(*level))
     }
 
+    /// Whether the controller keeps track of eligible leader replicas (ELR, KIP-966).
     pub fn elr_enabled(&self) -> bool {
         self.feature(feature::ELIGIBLE_LEADER_REPLICAS) >= 1
     }

@@ -1,6 +1,10 @@
 //! Cluster metadata: an immutable image, and the records of `__cluster_metadata` that change it.
 //!
-//! `Image` is cheap to clone and to read. `Replay` applies records to produce the next image, and reports what has changed.
+//! `Image` is cheap to clone and to read. `Replay` applies records to produce the next image, and reports what has
+//! changed.
+//!
+//! Begin with `image.rs`, then read `replay.rs`. `record.rs` has the format of the records, and `release.rs` says what
+//! each `metadata.version` allows.
 
 pub mod acls;
 mod changes;
@@ -29,6 +33,7 @@ pub use release::MetadataVersion;
 pub use replay::{Replay, ReplayError};
 pub use world::World;
 
+// The names of Kafka's features, such as `metadata.version`.
 pub use ottla_base::protocol::features::names as feature;
 
 /// Reserved directory ids, as in Kafka's `DirectoryId`.

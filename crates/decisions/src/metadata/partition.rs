@@ -5,11 +5,13 @@ use ottla_base::types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 use ottla_schema::partition_change_record::PartitionChangeRecord;
 use ottla_schema::partition_record::PartitionRecord;
 
+/// The leader id of a partition that has no leader.
 pub const NO_LEADER: NodeId = -1;
 /// Leader in a change record that keeps both the leader and the leader epoch.
 pub const UNCHANGED_LEADER: NodeId = -2;
 
-/// Whether the partition still has to recover from an unclean leader election. The new leader reports when its log is in order.
+/// Whether the partition still has to recover from an unclean leader election. The new leader reports when its log is
+/// in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaderRecovery {
     #[default]
@@ -34,21 +36,33 @@ impl LeaderRecovery {
     }
 }
 
-/// State of a partition.
+/// State of a partition. The controller decides it, and brokers learn from it which replicas they lead or follow.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Partition {
     pub index: PartitionId,
+    /// The leading broker, or `NO_LEADER`.
     pub leader: NodeId,
+    /// Increases whenever a change record names a leader. Brokers use it to refuse requests that are meant for another
+    /// leader.
     pub leader_epoch: LeaderEpoch,
+    /// Increases with every change of this state. The controller refuses an AlterPartition request that is based on an
+    /// older one.
     pub partition_epoch: i32,
     pub leader_recovery: LeaderRecovery,
+    /// The assigned brokers, with the preferred leader first. During a reassignment it has both the old and the new
+    /// ones.
     pub replicas: Vec<NodeId>,
     /// Log dir of each replica, in the order of `replicas`.
     pub directories: Vec<Uuid>,
+    /// The in-sync replicas. It can be empty only if eligible leader replicas are enabled.
     pub isr: Vec<NodeId>,
+    /// Replicas that will be dropped when the current reassignment completes.
     pub removing: Vec<NodeId>,
+    /// Replicas that the current reassignment has added. It completes only when they are in sync.
     pub adding: Vec<NodeId>,
+    /// Eligible leader replicas (KIP-966): they are outside the ISR, but known to have all committed records.
     pub eligible_leaders: Vec<NodeId>,
+    /// The record's field LastKnownElr. While the partition has no leader, the controller keeps the last leader here.
     pub last_known_leaders: Vec<NodeId>,
 }
 
@@ -105,6 +119,8 @@ impl Partition {
         }
     }
 
+    /// The record that creates the partition in this state. It leaves out the directories if `level` does not have them
+    /// yet, and the eligible leader replicas unless `elr` says that they are enabled.
     pub fn to_record(&self, topic_id: Uuid, level: MetadataVersion, elr: bool) -> PartitionRecord {
         let tagged = |list: &Vec<NodeId>| (elr && !list.is_empty()).then(|| list.clone());
         let directories = level.directory_assignment().then(|| self.directories.clone());
@@ -125,7 +141,8 @@ impl Partition {
         }
     }
 
-    /// Applies a change record. A record that names a leader, even the current one, raises the leader epoch. Every record raises the partition epoch.
+    /// Applies a change record. A record that names a leader, even the current one, raises the leader epoch. Every
+    /// record raises the partition epoch.
     pub fn apply(&mut self, change: &PartitionChangeRecord) {
         set(&mut self.replicas, &change.replicas);
         set(&mut self.directories, &change.directories);
@@ -151,6 +168,7 @@ impl Partition {
         self.leader != NO_LEADER
     }
 
+    /// The first replica. Leader balancing moves the leadership back to it.
     pub fn preferred_leader(&self) -> NodeId {
         self.replicas.first().copied().unwrap_or(NO_LEADER)
     }
@@ -166,12 +184,14 @@ impl Partition {
     }
 }
 
+/// In a change record, a list that is null means "unchanged".
 fn set<T: Clone>(field: &mut Vec<T>, change: &Option<Vec<T>>) {
     if let Some(value) = change {
         field.clone_from(value);
     }
 }
 
+/// Returns one directory per replica. Records from before KIP-858 have none; their replicas get `MIGRATING`.
 fn fill(directories: &[Uuid], replicas: usize) -> Vec<Uuid> {
     if directories.len() == replicas {
         directories.to_vec()

@@ -1,4 +1,8 @@
-//! The records of `__cluster_metadata`: how they are framed, and which record version is written at each metadata.version.
+//! The records of `__cluster_metadata`: how they are framed, and which record version is written at each
+//! metadata.version.
+//!
+//! A record's value consists of three unsigned varints (frame version, record type, record version) and then the
+//! message. Its key is null.
 
 use crate::metadata::MetadataVersion;
 use bytes::Bytes;
@@ -80,8 +84,11 @@ impl From<DecodeError> for RecordError {
     }
 }
 
+// Generates the enum `MetadataRecord` from the list of record types below, with the code that encodes and decodes each
+// type.
 macro_rules! metadata_records {
     ($($name:ident($message:ident),)*) => {
+        // One record of the metadata log.
         #[derive(Clone, Debug, PartialEq)]
         pub enum MetadataRecord {
             $($name($message),)*
@@ -164,12 +171,14 @@ impl MetadataRecord {
     /// The record version that Kafka writes at this metadata.version: the lowest one that has all fields of this level.
     pub fn version_at(&self, level: MetadataVersion) -> i16 {
         match self {
+            // Level 8 added the flag for the ZooKeeper migration, 17 the log dirs, and 30 the cordoned log dirs.
             MetadataRecord::RegisterBroker(_) => match level.0 {
                 30.. => 4,
                 17.. => 3,
                 8.. => 2,
                 _ => 1,
             },
+            // Level 17 added the directories, and 23 the eligible leader replicas.
             MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => match level.0 {
                 23.. => 2,
                 17.. => 1,
@@ -180,7 +189,8 @@ impl MetadataRecord {
                 change if !change.log_dirs.is_empty() => 2,
                 change if change.in_controlled_shutdown != 0 => 1,
                 change if change.fenced != 0 => 0,
-                // The record changes neither of the other fields, so it is about log dirs. The list is empty because none is left.
+                // The record changes neither of the other fields, so it is about log dirs. The list is empty because
+                // none is left.
                 _ => 2,
             },
             _ => 0,
@@ -206,6 +216,7 @@ impl MetadataRecord {
         writer.into_bytes()
     }
 
+    /// Reads the value of a record in the log. The value names its own version, so the metadata.version is not needed.
     pub fn decode(value: Bytes) -> Result<MetadataRecord, RecordError> {
         let mut reader = Reader::new(value);
         let frame = reader.uvarint()?;

@@ -3,16 +3,19 @@
 use ottla_base::protocol::features::{METADATA_VERSION, UNSTABLE_METADATA_VERSION};
 use std::fmt;
 
-/// A level of the feature `metadata.version`.
+/// A level of the feature `metadata.version`. Most methods say whether the cluster has a capability at this level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MetadataVersion(pub i16);
 
 impl MetadataVersion {
     /// The lowest level that Kafka 4 supports (3.3-IV3).
     pub const MINIMUM: MetadataVersion = MetadataVersion(METADATA_VERSION.lowest);
+    /// The highest level that is released for production.
     pub const LATEST: MetadataVersion = MetadataVersion(METADATA_VERSION.highest);
+    /// The highest level that has a name. It is still under development in Kafka.
     pub const LATEST_UNSTABLE: MetadataVersion = MetadataVersion(UNSTABLE_METADATA_VERSION);
 
+    /// Whether SCRAM credentials can be stored in the metadata log (from 3.5-IV2).
     pub fn scram(self) -> bool {
         self.0 >= 11
     }
@@ -22,26 +25,34 @@ impl MetadataVersion {
         self.0 < 12
     }
 
+    /// Whether the metadata log may contain metadata transactions (KIP-868, from 3.6-IV1). They have nothing to do with
+    /// the transactions of producers.
     pub fn transactions(self) -> bool {
         self.0 >= 13
     }
 
+    /// Whether delegation tokens can be stored in the metadata log (from 3.6-IV2).
     pub fn delegation_tokens(self) -> bool {
         self.0 >= 14
     }
 
+    /// Whether controllers register themselves and their features (KIP-919, from 3.7-IV0).
     pub fn controller_registration(self) -> bool {
         self.0 >= 15
     }
 
+    /// Whether the metadata says in which log dir each replica is (KIP-858, from 3.7-IV2).
     pub fn directory_assignment(self) -> bool {
         self.0 >= 17
     }
 
+    /// Whether partition records can hold eligible leader replicas (KIP-966, from 4.0-IV1). Whether they are used is a
+    /// feature of its own: see `Image::elr_enabled`.
     pub fn eligible_leader_replicas(self) -> bool {
         self.0 >= 23
     }
 
+    /// Whether brokers can report log dirs that are to get no new replicas (from 4.3-IV0).
     pub fn cordoned_directories(self) -> bool {
         self.0 >= 30
     }
@@ -69,7 +80,8 @@ impl MetadataVersion {
         }
     }
 
-    /// The WriteTxnMarkers version that transaction coordinators use. From level 30 on, every broker supports version 2.
+    /// The WriteTxnMarkers version that transaction coordinators use. From level 30 on, every broker supports version
+    /// 2.
     pub fn write_txn_markers_version(self) -> i16 {
         match self.0 {
             30.. => 2,
@@ -81,7 +93,8 @@ impl MetadataVersion {
         Self::MINIMUM <= self && self <= Self::LATEST_UNSTABLE
     }
 
-    /// Whether a downgrade to `older` loses metadata, because a level in between introduced records or fields that `older` does not have.
+    /// Whether a downgrade to `older` loses metadata, because a level in between introduced records or fields that
+    /// `older` does not have.
     pub fn loses_metadata_at(self, older: MetadataVersion) -> bool {
         NEW_RECORDS.iter().any(|level| older.0 < *level && *level <= self.0)
     }
@@ -92,7 +105,8 @@ impl MetadataVersion {
         index.and_then(|index| NAMES.get(index)).copied().unwrap_or("unknown")
     }
 
-    /// Finds the level of a release, given as "4.1", "4.1.2" or "4.1-IV0".
+    /// Finds the level of a release, given as "4.1", "4.1.2" or "4.1-IV0". Without "-IV" the result is the last level
+    /// of that release.
     pub fn from_release(release: &str) -> Option<MetadataVersion> {
         let short: Vec<&str> = release.split('.').take(2).collect();
         let short = short.join(".");

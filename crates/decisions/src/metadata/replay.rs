@@ -19,13 +19,17 @@ use std::sync::Arc;
 /// A record does not fit the state before it, so the metadata log is inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayError {
+    /// A topic with this name, or with the same id, already exists.
     DuplicateTopic(String),
     UnknownTopic(Uuid),
+    /// The record changes a partition that its topic does not have.
     UnknownPartition(Uuid, i32),
+    /// The broker is not registered, or is registered with another epoch.
     UnknownBroker {
         id: NodeId,
         epoch: i64,
     },
+    /// A ConfigRecord has this unknown resource type.
     UnknownResource(i8),
     /// A transaction begins inside another one, or ends without having begun.
     Transaction,
@@ -46,16 +50,19 @@ impl fmt::Display for ReplayError {
 
 impl std::error::Error for ReplayError {}
 
-/// The image that is being built.
+/// Builds the next image from records. Call `apply` or `follow` for each record in log order, and `publish` to hand the
+/// result to readers.
 #[derive(Default)]
 pub struct Replay {
     image: Image,
+    /// The changes since the last `publish`.
     changes: Changes,
     /// Records of the open metadata transaction, with the offset where it began.
     held: Option<(Offset, Vec<MetadataRecord>)>,
 }
 
 impl Replay {
+    /// Continues from this image, which is empty or was read from a snapshot.
     pub fn new(image: Image) -> Replay {
         Replay {
             image,
@@ -77,6 +84,8 @@ impl Replay {
         self.held.as_ref().map(|(start, _)| *start)
     }
 
+    /// Applies the record at this offset. Inside a metadata transaction, the record is held back until the transaction
+    /// ends. After an error, the offset of the image has not moved.
     pub fn apply(&mut self, offset: Offset, epoch: LeaderEpoch, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::BeginTransaction(_) if self.held.is_none() => self.held = Some((offset, Vec::new())),
@@ -101,7 +110,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Like `apply`, but for committed records. A record that cannot be applied is skipped, so that the following ones can be.
+    /// Like `apply`, but for committed records. A record that cannot be applied is skipped, so that the following ones
+    /// can be.
     pub fn follow(&mut self, offset: Offset, epoch: LeaderEpoch, record: &MetadataRecord) -> Result<(), ReplayError> {
         let applied = self.apply(offset, epoch, record);
         self.passed(offset, epoch);
@@ -114,6 +124,7 @@ impl Replay {
         self.image.epoch = epoch;
     }
 
+    /// Changes the image at once, whether or not a metadata transaction is open.
     fn change(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::Topic(record) => self.topic(record)?,
@@ -146,6 +157,8 @@ impl Replay {
         Ok(())
     }
 
+    /// Applies the records that cannot fail: quotas, credentials, ACLs and tokens, but also feature levels and producer
+    /// ids.
     fn security(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::ClientQuota(record) => self.quota(record),
@@ -185,6 +198,7 @@ impl Replay {
             }
             MetadataRecord::FeatureLevel(record) => {
                 self.changes.features = true;
+                // Level 0 means that the feature is off, and is stored as no entry.
                 match record.feature_level {
                     0 => self.image.features.remove(&record.name),
                     level => self.image.features.insert(record.name.clone(), level),
@@ -214,6 +228,7 @@ impl Replay {
         Ok(())
     }
 
+    /// Returns the topic for a change. If a published image still shares it, it is copied first.
     fn topic_mut(&mut self, id: Uuid) -> Result<&mut Topic, ReplayError> {
         let topic = self.image.topics.get_mut(&id).ok_or(ReplayError::UnknownTopic(id))?;
         Ok(Arc::make_mut(topic))
@@ -239,6 +254,7 @@ impl Replay {
         Ok(())
     }
 
+    /// Removes the topic together with its configs; the log has no separate records for those.
     fn remove_topic(&mut self, id: Uuid) -> Result<(), ReplayError> {
         let topic = self.image.topics.remove(&id).ok_or(ReplayError::UnknownTopic(id))?;
         self.image.names.remove(&topic.name);
@@ -246,6 +262,7 @@ impl Replay {
         if self.image.configs.remove(&resource).is_some() {
             self.changes.configs.insert(resource);
         }
+        // A topic that was created since the last `publish` is reported only as deleted.
         self.changes.topics_created.remove(&id);
         for partition in topic.partitions() {
             self.changes.partitions.remove(&(id, partition.index));
@@ -271,6 +288,7 @@ impl Replay {
             let Some(topic) = self.image.topics.get_mut(&id) else {
                 continue;
             };
+            // Look first, because `make_mut` would copy a topic that needs no change.
             if !topic.partitions.iter().any(|partition| holds(partition)) {
                 continue;
             }
@@ -285,6 +303,7 @@ impl Replay {
         }
     }
 
+    /// Returns the registration for a change, and notes the broker as changed. The epoch must be the registered one.
     fn broker(&mut self, id: NodeId, epoch: i64) -> Result<&mut Broker, ReplayError> {
         self.changes.brokers.insert(id);
         let broker = self.image.brokers.get_mut(&id).filter(|broker| broker.epoch == epoch);
@@ -295,6 +314,7 @@ impl Replay {
 
     fn broker_change(&mut self, record: &BrokerRegistrationChangeRecord) -> Result<(), ReplayError> {
         let broker = self.broker(record.broker_id, record.broker_epoch)?;
+        // In this record, 1 fences the broker, -1 unfences it, and 0 leaves it as it is.
         match record.fenced {
             1 => broker.fenced = true,
             -1 => broker.fenced = false,
@@ -313,6 +333,7 @@ impl Replay {
         Ok(())
     }
 
+    /// Sets one config key, or removes it if the record's value is null.
     fn config(&mut self, record: &ConfigRecord) -> Result<(), ReplayError> {
         let kind = ResourceKind::from_code(record.resource_type);
         let kind = kind.ok_or(ReplayError::UnknownResource(record.resource_type))?;

@@ -9,7 +9,8 @@ use ottla_schema::topic_record::TopicRecord;
 use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
 
 impl Image {
-    /// Passes all records to `hand`. Features come first, because a reader must know the metadata version before it reads the other records.
+    /// Passes all records to `hand`. Features come first, because a reader must know the metadata version before it
+    /// reads the other records.
     pub fn each_record(&self, mut hand: impl FnMut(MetadataRecord)) {
         let level = self.metadata_version().unwrap_or(MetadataVersion::MINIMUM);
         let first = self
@@ -57,6 +58,7 @@ impl Image {
         self.each_security_record(&mut hand);
     }
 
+    /// Passes on the records of quotas, producer ids, ACLs, SCRAM credentials and delegation tokens.
     fn each_security_record(&self, hand: &mut impl FnMut(MetadataRecord)) {
         for (entity, quotas) in self.quotas() {
             for (key, value) in quotas.iter() {
@@ -73,6 +75,7 @@ impl Image {
             }
         }
         if self.next_producer_id >= 0 {
+            // The image does not remember which broker got the last block, so the record names none.
             let next_producer_id = self.next_producer_id;
             hand(
                 ProducerIdsRecord {

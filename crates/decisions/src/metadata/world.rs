@@ -6,7 +6,8 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::types::Timestamp;
 use std::sync::Arc;
 
-/// Input of a coordinator's decisions.
+/// Everything outside of a coordinator that its decisions depend on. The runtime passes it in with each command and
+/// timer, so the state machine itself reads no clock and no shared state.
 pub struct World {
     /// Wall-clock time, for timestamps.
     pub now: Timestamp,
