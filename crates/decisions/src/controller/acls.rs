@@ -12,13 +12,15 @@ use ottla_schema::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatch
 use ottla_schema::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
 use std::collections::{BTreeSet, HashSet};
 
-/// Maximum number of ACLs in a DeleteAcls response. The response lists the matches of each filter, and several filters can match the same ACLs.
+/// Maximum number of ACLs in a DeleteAcls response. The response lists the matches of each filter, and several filters
+/// can match the same ACLs.
 const MOST_SHOWN: usize = 10 * MAX_RECORDS_PER_COMMAND;
 
 impl Controller {
     /// Creating an ACL that already exists succeeds without a record.
     pub fn create_acls(&self, moment: &mut Moment<'_>, request: &CreateAclsRequest) -> Outcome<CreateAclsResponse> {
-        // Values such as ANY and MATCH are valid only in filters. If a creation contains one, Kafka refuses the whole request.
+        // Values such as ANY and MATCH are valid only in filters. If a creation contains one, Kafka refuses the whole
+        // request.
         if request.creations.iter().any(is_filter) {
             let senseless = AclCreationResult {
                 error_code: ErrorCode::UnknownServerError.code(),
@@ -39,6 +41,7 @@ impl Controller {
                     continue;
                 }
             };
+            // Also skip an ACL that the same request has already created.
             if !self.image().acls().contains(&acl) && new.insert(acl.clone()) {
                 records.push(MetadataRecord::from(acl.to_record(moment.random.uuid())));
             }
@@ -123,6 +126,7 @@ fn shown(acl: &Acl) -> DeleteAclsMatchingAcl {
     }
 }
 
+/// Whether the creation contains ANY or MATCH, which only filters may use.
 fn is_filter(creation: &AclCreation) -> bool {
     creation.resource_type == ResourceType::Any.code()
         || [PatternType::Any.code(), PatternType::Match.code()].contains(&creation.resource_pattern_type)
@@ -130,6 +134,7 @@ fn is_filter(creation: &AclCreation) -> bool {
         || creation.permission_type == Permission::Any.code()
 }
 
+/// Validates one creation and converts it to an ACL.
 fn check(creation: &AclCreation) -> Result<Acl, Refusal> {
     let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let name = &creation.resource_name;

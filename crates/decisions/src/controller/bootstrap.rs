@@ -1,5 +1,5 @@
-//! Records that a controller writes when it becomes active: the first ones of a new cluster, or the end of a transaction that another controller left
-//! open.
+//! Records that a controller writes when it becomes active: the first ones of a new cluster, or the end of a
+//! transaction that another controller left open.
 
 use crate::controller::Controller;
 use crate::metadata::{MetadataRecord, MetadataVersion, ResourceKind, feature};
@@ -9,9 +9,11 @@ use ottla_schema::config_record::ConfigRecord;
 use ottla_schema::end_transaction_record::EndTransactionRecord;
 
 impl Controller {
-    /// `bootstrap` holds the records that formatting the storage left for the first active controller.
+    /// Returns the records to append before the first command. `bootstrap` holds the records that formatting the
+    /// storage left; they are used only if the log has no metadata.version yet.
     pub fn activation_records(&self, bootstrap: &[MetadataRecord]) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
+        // The previous controller has stopped in the middle of a metadata transaction, which can never be completed.
         if self.replay.transaction_start().is_some() {
             records.push(
                 AbortTransactionRecord {
@@ -24,6 +26,7 @@ impl Controller {
             return records;
         }
         let level = level_of(bootstrap, feature::METADATA_VERSION);
+        // A metadata transaction ensures that a crash cannot leave the cluster with only a part of its first records.
         let transaction = MetadataVersion(level).transactions();
         if transaction {
             records.push(
@@ -34,6 +37,7 @@ impl Controller {
             );
         }
         records.extend_from_slice(bootstrap);
+        // Eligible leader replicas need one min.insync.replicas for the whole cluster.
         if level_of(bootstrap, feature::ELIGIBLE_LEADER_REPLICAS) > 0 {
             records.push(MetadataRecord::Config(ConfigRecord {
                 resource_type: ResourceKind::Broker.code(),
@@ -49,6 +53,7 @@ impl Controller {
     }
 }
 
+/// The level that the bootstrap records give to this feature, or 0.
 fn level_of(bootstrap: &[MetadataRecord], name: &str) -> i16 {
     let mut levels = bootstrap.iter().filter_map(|record| match record {
         MetadataRecord::FeatureLevel(level) if level.name == name => Some(level.feature_level),

@@ -1,4 +1,9 @@
 //! Broker registration, heartbeats, fencing, controlled shutdown and unregistration.
+//!
+//! A broker registers and starts out fenced. Its heartbeats tell how far it has read the metadata log, and it is
+//! unfenced once it has read its own registration. To stop, it asks for a controlled shutdown: the controller moves its
+//! leaderships away, waits until the other brokers know that, and then tells it to shut down. A broker whose heartbeats
+//! stop is fenced. `next_state` has the transitions, and `enter` the records for each.
 
 use crate::controller::change::BrokerTransition;
 use crate::controller::{Controller, Moment, Note, Outcome, Refusal};
@@ -16,19 +21,26 @@ use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_schema::unregister_broker_response::UnregisterBrokerResponse;
 use std::collections::BTreeSet;
 
-/// From this version on, the request contains the broker epoch that the broker had when it last stopped cleanly (KIP-966).
+/// From this version on, the request contains the broker epoch that the broker had when it last stopped cleanly
+/// (KIP-966).
 const FIRST_VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
 
 /// State of a broker as the heartbeat handling sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
+    /// The broker is hidden from clients and cannot be elected.
     Fenced,
+    /// The broker takes part in the cluster normally.
     Unfenced,
+    /// The broker still runs, while its leaderships are moved to other brokers.
     ControlledShutdown,
+    /// The broker is told to stop. In the metadata it is fenced.
     ShutdownNow,
 }
 
 impl Controller {
+    /// Handles BrokerRegistration. If a new process registers, the old one is first removed from all ISRs.
+    ///
     /// `holds_lock` means that the broker runs in this process. The process holds the lock on the log dirs, which
     /// proves that an earlier process is dead, so the broker need not wait until its old session times out.
     pub fn register_broker(
@@ -46,6 +58,7 @@ impl Controller {
         let mut records = Vec::new();
         if before.is_none_or(|before| before.incarnation != request.incarnation_id) {
             let knows = version >= FIRST_VERSION_WITH_PREVIOUS_EPOCH;
+            // The stop was clean if the broker still knows the epoch of its last registration.
             let clean = knows && before.is_some_and(|before| before.epoch == request.previous_broker_epoch);
             records = self.broker_stopped(request.broker_id, clean);
         }
@@ -60,6 +73,8 @@ impl Controller {
         )
     }
 
+    /// Validates the request and builds the record. The epoch of a new registration is the current end of the metadata
+    /// log, so it is higher than all earlier ones.
     fn registration(
         &self,
         now: Uptime,
@@ -75,6 +90,7 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
         }
         let before = self.image().broker(request.broker_id);
+        // If the same process registers again, it keeps its epoch and its state.
         let amended = before.filter(|before| before.incarnation == request.incarnation_id);
         let session = |broker: &Broker| {
             self.heartbeats.has_session(
@@ -115,6 +131,7 @@ impl Controller {
         })
     }
 
+    /// A broker needs at least one log dir, and each id must be unique in the cluster.
     fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
         let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
         let wanted: BTreeSet<Uuid> = request.log_dirs.iter().copied().collect();
@@ -138,8 +155,8 @@ impl Controller {
         Ok(())
     }
 
-    /// A broker must support the finalized feature levels. Features that this controller does not support are not checked: the log may come from
-    /// another controller, and a broker of this version does not support them either.
+    /// A broker must support the finalized feature levels. Features that this controller does not support are not
+    /// checked: the log may come from another controller, and a broker of this version does not support them either.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<Vec<BrokerFeature>, Refusal> {
         let finalized = |name: &str| match name {
             feature::KRAFT_VERSION => self.settings().kraft_version,
@@ -173,6 +190,7 @@ impl Controller {
             let message = "Request features do not contain 'metadata.version'";
             return Err(Refusal::new(ErrorCode::InvalidRegistration, message));
         }
+        // A broker that does not mention a feature supports only its level 0.
         let can = |name: &str| self.settings().features.contains_key(name);
         let names = self.image().features().map(|(name, _)| name.as_str());
         for name in names
@@ -184,6 +202,8 @@ impl Controller {
         Ok(features)
     }
 
+    /// Handles BrokerHeartbeat: renews the session, moves the broker to its next state, and records failed and cordoned
+    /// log dirs.
     pub fn heartbeat(
         &self,
         moment: &Moment<'_>,
@@ -244,6 +264,7 @@ impl Controller {
         }
     }
 
+    /// Whether the heartbeat reports a failed log dir that the registration still lists as online.
     fn has_new_failures(&self, broker: &Broker, request: &BrokerHeartbeatRequest) -> bool {
         let has_failed = |directory: &Uuid| request.offline_log_dirs.contains(directory);
         let failed = broker
@@ -251,7 +272,8 @@ impl Controller {
             .iter()
             .filter(|directory| has_failed(directory))
             .count();
-        // A broker whose log dirs have all failed shuts itself down. There is no record for that case.
+        // A broker whose log dirs have all failed shuts itself down. A record cannot express that state, because an
+        // empty list of log dirs means "unchanged".
         self.level().directory_assignment() && failed > 0 && failed < broker.directories.len()
     }
 
@@ -267,6 +289,8 @@ impl Controller {
         serves && goes_on && directories_cordoned(broker, request.cordoned_log_dirs.as_deref()).is_none()
     }
 
+    /// The state that a broker in state `now` gets with this heartbeat. `registered_at` is the offset that it must have
+    /// read before it can be unfenced.
     fn next_state(&self, now: State, request: &BrokerHeartbeatRequest, registered_at: i64) -> State {
         let leads = || self.leads_anything(request.broker_id);
         match now {
@@ -280,6 +304,8 @@ impl Controller {
             State::Unfenced => State::ShutdownNow,
             State::ControlledShutdown if leads() => State::ControlledShutdown,
             State::ControlledShutdown => {
+                // Wait until all active brokers have read the new leaders. Otherwise they would send clients to a
+                // broker that has stopped.
                 let began = self
                     .heartbeats
                     .broker(request.broker_id)
@@ -294,6 +320,7 @@ impl Controller {
         }
     }
 
+    /// The records that put the broker into this state, with the elections and ISR changes that follow from it.
     fn enter(&self, broker: &Broker, next: State) -> Vec<MetadataRecord> {
         let (broker_id, broker_epoch) = (broker.id, broker.epoch);
         let change = BrokerRegistrationChangeRecord {
@@ -304,6 +331,7 @@ impl Controller {
         match next {
             State::Fenced | State::ShutdownNow => self.broker_fenced(broker),
             State::Unfenced => {
+                // Unfence the broker first, because it may then become the leader of partitions that have none.
                 let mut records = vec![BrokerRegistrationChangeRecord { fenced: -1, ..change }.into()];
                 let comings = BrokerTransition {
                     joins: Some(broker_id),
@@ -333,6 +361,7 @@ impl Controller {
         }
     }
 
+    /// The records that take the broker out of all ISRs, elect other leaders, and then fence it.
     fn broker_fenced(&self, broker: &Broker) -> Vec<MetadataRecord> {
         let comings = BrokerTransition {
             leaves: Some(broker.id),
@@ -373,6 +402,7 @@ impl Controller {
         partitions.any(|partition| partition.leader == broker)
     }
 
+    /// Returns the registration of a request's sender, or STALE_BROKER_EPOCH if it is not registered with this epoch.
     pub(super) fn checked_broker(&self, id: NodeId, epoch: i64) -> Result<&Broker, Refusal> {
         let stale = |message: String| Refusal::new(ErrorCode::StaleBrokerEpoch, message);
         let broker = self.image().broker(id);
@@ -412,6 +442,7 @@ impl Controller {
             .next_expiry(i64::from(self.config().broker_session_timeout_ms()))
     }
 
+    /// Handles UnregisterBroker. The broker leaves all ISRs, but remains in the replica lists of its partitions.
     pub fn unregister_broker(&self, request: &UnregisterBrokerRequest) -> Outcome<UnregisterBrokerResponse> {
         let broker_id = request.broker_id;
         let Some(broker) = self.image().broker(broker_id) else {
@@ -440,6 +471,7 @@ impl Controller {
     }
 }
 
+/// Converts the listeners of the request. Each needs a name and one of Kafka's four security protocols.
 fn endpoints(request: &BrokerRegistrationRequest) -> Result<Vec<BrokerEndpoint>, Refusal> {
     let mut endpoints: Vec<BrokerEndpoint> = Vec::with_capacity(request.listeners.len());
     for listener in &request.listeners {
@@ -456,6 +488,8 @@ fn endpoints(request: &BrokerRegistrationRequest) -> Result<Vec<BrokerEndpoint>,
     Ok(endpoints)
 }
 
+/// The record that stores the cordoned log dirs of a heartbeat. `None` if the heartbeat has no list, or the same one as
+/// before.
 fn directories_cordoned(broker: &Broker, cordoned: Option<&[Uuid]>) -> Option<MetadataRecord> {
     let wanted = cordoned?;
     let set = |ids: &[Uuid]| ids.iter().copied().collect::<BTreeSet<Uuid>>();

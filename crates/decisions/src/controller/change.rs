@@ -1,4 +1,8 @@
-//! Computes the PartitionChange record for one partition from its new replicas, ISR and directories. This includes the leader election.
+//! Computes the PartitionChange record for one partition from its new replicas, ISR and directories. This includes the
+//! leader election.
+//!
+//! A caller gets a `PartitionChange` from `Controller::change`, sets the fields that it wants to change, and calls
+//! `build`. The counterpart in Kafka is `PartitionChangeBuilder`.
 
 use crate::controller::Controller;
 use crate::metadata::{LeaderRecovery, MetadataRecord, NO_LEADER, Partition, Topic, UNCHANGED_LEADER};
@@ -20,30 +24,41 @@ pub(super) enum Election {
 /// The broker that joins, leaves or crashes with this change. The metadata image still shows its old state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct BrokerTransition {
+    /// Is being fenced, shut down or unregistered, or its replica is in a failed log dir. It cannot be elected.
     pub leaves: Option<NodeId>,
+    /// Is being unfenced, so it can be elected.
     pub joins: Option<NodeId>,
+    /// Has restarted after an unclean stop. Like `leaves`, but it also stops being an eligible leader replica.
     pub crashed: Option<NodeId>,
 }
 
 /// A change that is being built. Its fields hold the new state of the partition.
 pub(super) struct PartitionChange<'a> {
     controller: &'a Controller,
+    /// The state before the change.
     partition: &'a Partition,
     topic_id: Uuid,
+    /// The topic's `min.insync.replicas`. Eligible leader replicas exist only while the ISR is smaller.
     min_isr: usize,
+    /// Whether eligible leader replicas are enabled.
     elr: bool,
+    /// The broker whose state changes together with this partition, if there is one.
     pub comings: BrokerTransition,
+    /// `Election::Online` unless the caller sets another kind.
     pub election: Election,
     pub isr: Vec<NodeId>,
     pub replicas: Vec<NodeId>,
     pub removing: Vec<NodeId>,
     pub adding: Vec<NodeId>,
     pub recovery: LeaderRecovery,
+    /// The log dir of each replica, by broker.
     directories: Vec<(NodeId, Uuid)>,
+    /// The eligible leader replicas. `build` derives them from the old and the new ISR.
     eligible: Vec<NodeId>,
 }
 
 impl Controller {
+    /// Begins a change of this partition. All fields start with their current values.
     pub(super) fn change<'a>(&'a self, topic: &Topic, partition: &'a Partition) -> PartitionChange<'a> {
         let replicas = partition.replicas.iter().copied();
         PartitionChange {
@@ -80,22 +95,27 @@ impl Controller {
 /// Result of a leader election.
 struct Elected {
     leader: NodeId,
+    /// Whether the leader may lack committed records.
     unclean: bool,
 }
 
 impl PartitionChange<'_> {
+    /// Sets the log dir of the replica on this broker.
     pub fn place(&mut self, broker: NodeId, directory: Uuid) {
         self.directories.retain(|(replica, _)| *replica != broker);
         self.directories.push((broker, directory));
     }
 
-    /// Returns `None` if nothing changes.
+    /// Completes a reassignment if possible, elects a leader, and returns a record with the fields that differ. Returns
+    /// `None` if nothing changes.
     pub fn build(mut self) -> Option<MetadataRecord> {
         let mut record = PartitionChangeRecord {
             topic_id: self.topic_id,
             partition_id: self.partition.index,
             ..Default::default()
         };
+        // The order matters: the election depends on the ISR and the eligible replicas, and the later steps on its
+        // result.
         self.complete_reassignment();
         self.find_eligible();
         self.elect(&mut record);
@@ -109,6 +129,8 @@ impl PartitionChange<'_> {
             record.leader = self.partition.leader;
         }
         self.write_eligible(&mut record);
+        // Without eligible leader replicas, the last member stays in the ISR. Nothing else would tell which replica has
+        // all committed records.
         if record.isr.is_none() && (!self.isr.is_empty() || self.elr) && self.isr != self.partition.isr {
             record.isr = Some(self.isr.clone());
         }
@@ -138,6 +160,7 @@ impl PartitionChange<'_> {
             return;
         }
         let in_sync = |wanted: &[NodeId]| wanted.iter().all(|replica| isr.contains(replica));
+        // A reassignment that lowers the replication factor also waits until all remaining replicas are in sync.
         if !in_sync(&self.adding) || (self.adding.len() < self.removing.len() && !in_sync(&replicas)) {
             return;
         }
@@ -166,6 +189,8 @@ impl PartitionChange<'_> {
         self.eligible = candidates.into_iter().filter(keeps).collect();
     }
 
+    /// Whether the replica is available after this change: its broker is active and its log dir is online. This says
+    /// nothing about the records that it has.
     fn acceptable(&self, broker: NodeId) -> bool {
         let BrokerTransition { leaves, joins, crashed } = self.comings;
         if leaves == Some(broker) || crashed == Some(broker) {
@@ -182,11 +207,15 @@ impl PartitionChange<'_> {
         active && online()
     }
 
+    /// Whether electing this replica is clean. Eligible leader replicas count only if the ISR is empty.
     fn may_lead(&self, broker: NodeId) -> bool {
         let in_sync = self.isr.contains(&broker);
         (in_sync || (self.isr.is_empty() && self.eligible.contains(&broker))) && self.acceptable(broker)
     }
 
+    /// Chooses the leader. The candidates, in this order: the preferred replica (only in a preferred election), the
+    /// current leader, any other clean candidate, the last known leader, and any available replica (only in an unclean
+    /// election).
     fn choose(&self) -> Elected {
         let clean = |leader| Elected { leader, unclean: false };
         let unclean = |leader| Elected { leader, unclean: true };
@@ -226,6 +255,8 @@ impl PartitionChange<'_> {
         }
     }
 
+    /// Writes the new leader into the record, if there is one. A leader from outside the ISR becomes the only member of
+    /// the ISR.
     fn elect(&mut self, record: &mut PartitionChangeRecord) {
         let Elected { leader, unclean } = self.choose();
         if leader == self.partition.leader {
@@ -244,7 +275,10 @@ impl PartitionChange<'_> {
         }
     }
 
+    /// Writes the eligible leader replicas into the record if they have changed. An unclean election clears them,
+    /// because the new leader's log now defines the partition.
     fn write_eligible(&mut self, record: &mut PartitionChangeRecord) {
+        // At this point, only an unclean election has set the ISR of the record.
         let unclean = record.isr.is_some();
         if unclean || !self.elr {
             self.eligible.clear();
@@ -254,6 +288,8 @@ impl PartitionChange<'_> {
         }
     }
 
+    /// At old metadata versions, a smaller ISR needs a new leader epoch. Naming the current leader in the record raises
+    /// it.
     fn raise_epoch_on_shrink(&self, record: &mut PartitionChangeRecord) {
         if !self.controller.level().isr_shrink_raises_epoch() || record.leader != UNCHANGED_LEADER {
             return;
@@ -264,6 +300,7 @@ impl PartitionChange<'_> {
         }
     }
 
+    /// Remembers the leader when the partition loses it, and forgets it when a leader is elected.
     fn write_last_known(&self, record: &mut PartitionChangeRecord) {
         if !self.elr {
             return;
@@ -276,6 +313,8 @@ impl PartitionChange<'_> {
         }
     }
 
+    /// Writes the replicas, their log dirs and the state of the reassignment into the record, as far as they have
+    /// changed.
     fn write_assignment(&self, record: &mut PartitionChangeRecord) {
         let partition = self.partition;
         if !self.replicas.is_empty() {

@@ -36,6 +36,7 @@ struct ResourceChange<T> {
 }
 
 impl Controller {
+    /// Handles IncrementalAlterConfigs (KIP-339): changes the keys that the request names, and keeps all others.
     pub fn incremental_alter_configs(
         &self,
         caller: &Caller<'_>,
@@ -102,6 +103,8 @@ impl Controller {
         })
     }
 
+    /// The part that both APIs share: refuses unknown and duplicate resources, authorizes the others, and collects the
+    /// records that `alter` returns for each. A refused resource does not affect the others.
     fn alter_each<T>(
         &self,
         caller: &Caller<'_>,
@@ -131,6 +134,7 @@ impl Controller {
                     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
                 }
                 Some(_) if counts.get(&key) != Some(&1) => {
+                    // A resource that is named several times gets only one row in the response.
                     if !told.insert(key) {
                         continue;
                     }
@@ -163,6 +167,7 @@ impl Controller {
         }
     }
 
+    /// Checks that the caller may alter the configs of this resource. Each type of resource has its own error code.
     fn authorize(&self, caller: &Caller<'_>, resource: &ConfigResource) -> Result<(), Refusal> {
         let denied = match resource.kind {
             ResourceKind::Topic => ErrorCode::TopicAuthorizationFailed,
@@ -180,7 +185,8 @@ impl Controller {
         }
     }
 
-    /// Returns the records that change the configuration of one resource.
+    /// Returns the records that change the configuration of one resource. `is_new` is for a topic that the same command
+    /// creates, so that the image does not have it yet.
     pub(super) fn alter_resource(
         &self,
         resource: &ConfigResource,
@@ -197,6 +203,7 @@ impl Controller {
         Ok(config_records(resource, outcomes))
     }
 
+    /// Like `alter_resource`, but also removes every stored key that `values` does not contain.
     fn replace_resource(
         &self,
         resource: &ConfigResource,
@@ -211,6 +218,7 @@ impl Controller {
         Ok(config_records(resource, outcomes))
     }
 
+    /// The dynamic configs that the resource has now.
     fn stored(&self, resource: &ConfigResource) -> Properties {
         self.image()
             .config(resource)
@@ -218,6 +226,7 @@ impl Controller {
             .unwrap_or_default()
     }
 
+    /// Validates the configuration that the resource would have after the change.
     fn check_outcomes(
         &self,
         resource: &ConfigResource,
@@ -244,6 +253,7 @@ impl Controller {
             .map_err(refusal)
     }
 
+    /// Topics and single nodes must exist. Groups and client metrics can be configured under any name.
     fn check_exists(&self, resource: &ConfigResource) -> Result<(), Refusal> {
         match resource.kind {
             ResourceKind::Topic if self.image().topic_id(&resource.name).is_none() => {
@@ -263,7 +273,8 @@ impl Controller {
         }
     }
 
-    /// Clears the eligible leader replicas when min.insync.replicas changes, because they were chosen under the old value.
+    /// Clears the eligible leader replicas when min.insync.replicas changes, because they were chosen under the old
+    /// value.
     pub(super) fn add_clear_elr(&self, records: &mut Vec<MetadataRecord>) {
         if !self.image().elr_enabled() {
             return;
@@ -274,6 +285,7 @@ impl Controller {
                 && config.name == MIN_ISR
             {
                 let is_topic = config.resource_type == ResourceKind::Topic.code();
+                // An empty name clears them for all topics.
                 let topic_name = if is_topic {
                     config.resource_name.clone()
                 } else {
@@ -286,6 +298,7 @@ impl Controller {
     }
 }
 
+/// One record per key. A record without a value removes the key.
 fn config_records(resource: &ConfigResource, outcomes: Vec<alter::Outcome>) -> Vec<MetadataRecord> {
     let record = |(name, value): alter::Outcome| ConfigRecord {
         resource_type: resource.kind.code(),
@@ -321,6 +334,7 @@ fn changes(configs: &[incremental_alter_configs_request::AlterableConfig]) -> Ve
     last.into_values().collect()
 }
 
+/// The values of an AlterConfigs request. A null value counts as if the key were missing.
 fn values(configs: &[alter_configs_request::AlterableConfig]) -> Properties {
     let given = configs
         .iter()

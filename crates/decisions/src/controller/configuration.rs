@@ -1,12 +1,14 @@
-//! Configuration of this node for the controller: its properties file, overridden by the dynamic configs in the metadata log.
+//! Configuration of this node for the controller: its properties file, overridden by the dynamic configs in the
+//! metadata log.
 
 use crate::metadata::{ConfigMap, ConfigResource, Image};
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::types::NodeId;
 use std::collections::BTreeSet;
 
-/// The current configuration.
+/// The current configuration of this node, and the values that the controller derives from it.
 pub(super) struct Configuration {
+    /// The properties file together with the dynamic configs.
     pub live: LiveConfig,
     /// Defaults for topics that do not override a value.
     pub topic_defaults: TopicConfig,

@@ -1,4 +1,5 @@
-//! ControllerRegistration: each controller reports the features that it supports, so that a level is raised only if all controllers support it.
+//! ControllerRegistration: each controller reports the features that it supports, so that a level is raised only if all
+//! controllers support it.
 
 use crate::controller::{Controller, Outcome};
 use ottla_base::types::ErrorCode;
@@ -7,6 +8,8 @@ use ottla_schema::controller_registration_response::ControllerRegistrationRespon
 use ottla_schema::register_controller_record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
 
 impl Controller {
+    /// Stores the listeners and features of a controller (KIP-919). The record replaces an earlier registration with
+    /// the same id.
     pub fn register_controller(
         &self,
         request: &ControllerRegistrationRequest,

@@ -13,6 +13,7 @@ use ottla_schema::create_partitions_response::{CreatePartitionsResponse, CreateP
 use std::collections::BTreeMap;
 
 impl Controller {
+    /// Handles CreatePartitions. Each topic succeeds or fails by itself, and a topic that is named twice is refused.
     pub fn create_partitions(
         &self,
         moment: &mut Moment<'_>,
@@ -62,6 +63,7 @@ impl Controller {
         }
     }
 
+    /// Appends the records for the new partitions of one topic to `records`. After an error, nothing was appended.
     fn add_partitions(
         &self,
         moment: &mut Moment<'_>,
@@ -98,6 +100,7 @@ impl Controller {
         Ok(())
     }
 
+    /// New partitions on the brokers that the request names. They must have as many replicas as partition 0.
     fn assigned_additions(
         &self,
         topic: &Topic,
@@ -112,6 +115,7 @@ impl Controller {
         Ok(partitions)
     }
 
+    /// New partitions on brokers that the controller chooses, with as many replicas as partition 0.
     fn placed_additions(
         &self,
         moment: &mut Moment<'_>,

@@ -1,4 +1,7 @@
 //! DeleteTopics, by name and by id.
+//!
+//! One RemoveTopicRecord deletes a topic with its partitions and configs. Brokers delete the logs when they see that
+//! record.
 
 use crate::controller::refusal::answer;
 use crate::controller::{Action, Caller, Controller, Outcome, Refusal};
@@ -15,6 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 struct Deletion {
     rows: Vec<DeletableTopicResult>,
     topics: BTreeMap<Uuid, CompactString>,
+    /// Ids that the request names more than once. These topics are not deleted, even if the request also has their
+    /// names.
     duplicate_ids: BTreeSet<Uuid>,
 }
 
@@ -44,6 +49,8 @@ fn split<T: Ord + Clone>(items: impl Iterator<Item = T>) -> (BTreeSet<T>, BTreeS
 }
 
 impl Controller {
+    /// Handles DeleteTopics. Each topic succeeds or fails by itself. The rows of the response are not in the order of
+    /// the request.
     pub fn delete_topics(&self, caller: &Caller<'_>, request: &DeleteTopicsRequest) -> Outcome<DeleteTopicsResponse> {
         let mut deletion = Deletion::default();
         if !self.config().delete_topic_enable() {
@@ -86,6 +93,8 @@ impl Controller {
         self.delete(caller, deletion)
     }
 
+    /// Resolves and authorizes the topics that are given by id. A refusal reveals the topic's name only if the caller
+    /// may describe the topic.
     fn find_by_id(&self, caller: &Caller<'_>, ids: &BTreeSet<Uuid>, deletion: &mut Deletion) {
         let denied = || Refusal::plain(ErrorCode::TopicAuthorizationFailed);
         for id in ids {
@@ -102,9 +111,12 @@ impl Controller {
         }
     }
 
+    /// Resolves and authorizes the topics that are given by name. Must run after `find_by_id`, to notice a topic that
+    /// is given in both ways.
     fn find_by_name(&self, caller: &Caller<'_>, names: &BTreeSet<CompactString>, deletion: &mut Deletion) {
         let denied = || Refusal::plain(ErrorCode::TopicAuthorizationFailed);
         for name in names {
+            // Authorize before the lookup, so that the error does not reveal whether the topic exists.
             if !caller.rights.topic(Action::Describe, name) {
                 deletion.refuse(Some(name), Uuid::ZERO, denied());
                 continue;
@@ -127,6 +139,7 @@ impl Controller {
         }
     }
 
+    /// Writes the records for the topics that were found, as far as the caller's quota of partition changes allows.
     fn delete(&self, caller: &Caller<'_>, deletion: Deletion) -> Outcome<DeleteTopicsResponse> {
         let Deletion { mut rows, topics, .. } = deletion;
         let mut records: Vec<MetadataRecord> = Vec::with_capacity(topics.len());
@@ -163,6 +176,7 @@ impl Controller {
         .atomic()
     }
 
+    /// The answer if `delete.topic.enable` is off. Clients before version 3 do not know TOPIC_DELETION_DISABLED.
     fn refuse_all(&self, caller: &Caller<'_>, request: &DeleteTopicsRequest, deletion: &mut Deletion) {
         let refusal = match caller.version {
             ..3 => Refusal::new(

@@ -10,6 +10,8 @@ use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse
 use ottla_schema::broker_registration_change_record::BrokerRegistrationChangeRecord;
 
 impl Controller {
+    /// Stores in which log dir a broker keeps each of these replicas (KIP-858). A replica that is assigned to an
+    /// offline log dir, or to `LOST`, is treated as if its broker had left.
     pub fn assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,
@@ -50,6 +52,7 @@ impl Controller {
     ) -> response::TopicData {
         let topic = self.image().topic_by_id(wanted.topic_id);
         let unclean = topic.is_some_and(|topic| self.unclean_election_allowed(&topic.name));
+        // A replica in a log dir that is not online must give up its leadership and leave the ISR.
         let comings = BrokerTransition {
             leaves: (!broker.has_online(directory)).then_some(broker.id),
             ..BrokerTransition::default()
@@ -60,7 +63,8 @@ impl Controller {
             if !partition.replicas.contains(&broker.id) {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
-            // The new directory and the election go into one record. A replica that is online again may become leader at once.
+            // The new directory and the election go into one record. A replica that is online again may become leader
+            // at once.
             let mut change = self.change_leaving(topic, partition, comings, unclean);
             change.place(broker.id, directory);
             records.extend(change.build());

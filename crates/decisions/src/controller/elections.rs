@@ -12,7 +12,8 @@ use ottla_schema::elect_leaders_response::{ElectLeadersResponse, PartitionResult
 const MAX_ELECTIONS_PER_ROUND: usize = 1_000;
 
 impl Controller {
-    /// Changes every matching partition to take account of brokers that join or leave.
+    /// Returns the change records for all partitions that `matches` accepts, after a broker has joined, left or
+    /// crashed. It looks at every partition of the cluster.
     pub(super) fn change_matching(
         &self,
         comings: BrokerTransition,
@@ -29,6 +30,8 @@ impl Controller {
         records
     }
 
+    /// Begins a change in which the broker that leaves or has crashed is out of the ISR. `unclean` allows an unclean
+    /// election.
     pub(super) fn change_leaving<'a>(
         &'a self,
         topic: &Topic,
@@ -47,6 +50,7 @@ impl Controller {
         change
     }
 
+    /// Handles ElectLeaders (KIP-460). A request without a list of partitions means all partitions.
     pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Outcome<ElectLeadersResponse> {
         let election = match request.election_type {
             0 => Election::Preferred,
@@ -88,6 +92,7 @@ impl Controller {
         )
     }
 
+    /// Tries an election in every partition. Partitions that need none are left out of the response.
     fn elect_everywhere(&self, election: Election, records: &mut Vec<MetadataRecord>) -> Vec<ReplicaElectionResult> {
         let elect = |topic: &std::sync::Arc<Topic>| {
             let partitions = topic.partitions().iter();
@@ -115,6 +120,8 @@ impl Controller {
         self.elect_in(found, partition, election)
     }
 
+    /// Runs a requested election. A preferred one is needed only if another replica leads or none does, an unclean one
+    /// only if there is no leader.
     fn elect_in(&self, topic: &Topic, partition: &Partition, election: Election) -> Result<MetadataRecord, Refusal> {
         let preferred = election == Election::Preferred;
         let needless = if preferred {
@@ -154,7 +161,8 @@ impl Controller {
         Outcome::of(records, false)
     }
 
-    /// Elects replicas outside the ISR for partitions without a leader, if the topic allows unclean elections.
+    /// Elects replicas outside the ISR for partitions without a leader, if the topic allows unclean elections. Returns
+    /// `true` if another round may find more to do.
     pub fn elect_unclean_leaders(&self) -> Outcome<bool> {
         let mut records = Vec::new();
         for topic in self.image().topics() {
@@ -176,6 +184,7 @@ impl Controller {
     }
 }
 
+/// The response row for one election. If the election succeeded, its record is added to `records`.
 fn row(
     partition_id: PartitionId,
     elected: Result<MetadataRecord, Refusal>,

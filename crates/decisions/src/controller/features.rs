@@ -12,13 +12,16 @@ use ottla_schema::update_features_response::{UpdatableFeatureResult, UpdateFeatu
 use std::collections::BTreeMap;
 
 const MIN_ISR: &str = "min.insync.replicas";
+/// The range of a node that does not list a feature: it supports only level 0, which means "off".
 const UNSUPPORTED: VersionRange = VersionRange { min: 0, max: 0 };
 
 /// Upgrade type in an UpdateFeatures request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UpgradeType {
     Upgrade,
+    /// A downgrade that must not lose metadata.
     SafeDowngrade,
+    /// A downgrade that may lose metadata. If it really would, it is refused like a safe one.
     UnsafeDowngrade,
     Unknown,
 }
@@ -35,6 +38,7 @@ impl UpgradeType {
 }
 
 impl Controller {
+    /// Handles UpdateFeatures (KIP-584). If one update is invalid, none is made.
     pub fn update_features(
         &self,
         caller: &Caller<'_>,
@@ -70,6 +74,7 @@ impl Controller {
             error_code: 0,
             error_message: Some("NONE".into()),
         };
+        // From version 2 on, the response has no result per feature.
         let results = if caller.version <= 1 {
             updates.iter().map(row).collect()
         } else {
@@ -83,6 +88,7 @@ impl Controller {
         if request.validate_only {
             return Outcome::reply(response);
         }
+        // The configs that eligible leader replicas need are written before the feature is turned on.
         let turns_elr_on = updates
             .get(feature::ELIGIBLE_LEADER_REPLICAS)
             .is_some_and(|(level, _)| *level > 0);
@@ -99,6 +105,7 @@ impl Controller {
         }
     }
 
+    /// Validates the update of one feature and returns its records.
     fn update_feature(&self, name: &str, level: i16, kind: UpgradeType) -> Result<Vec<MetadataRecord>, Refusal> {
         let refuse = |why: String| {
             let message = format!("Invalid update version {level} for feature {name}. {why}");
@@ -132,7 +139,8 @@ impl Controller {
             feature::KRAFT_VERSION if level > current && self.settings().directory == Uuid::ZERO => {
                 refuse("The directory of the metadata log has no id.".to_owned())
             }
-            // kraft.version is not stored as a feature record. Kafka writes a NoOpRecord when it is upgraded, even to the same level.
+            // kraft.version is not stored as a feature record. Kafka writes a NoOpRecord when it is upgraded, even to
+            // the same level.
             feature::KRAFT_VERSION if kind == UpgradeType::Upgrade => Ok(vec![NoOpRecord::default().into()]),
             feature::KRAFT_VERSION if level == current => Ok(Vec::new()),
             feature::KRAFT_VERSION => refuse("Can't downgrade the version of this feature.".to_owned()),
@@ -152,6 +160,7 @@ impl Controller {
         }
     }
 
+    /// The additional checks for `metadata.version`: the level must be known, and a downgrade must not lose metadata.
     fn update_metadata_version(
         &self,
         level: MetadataVersion,

@@ -1,27 +1,33 @@
-//! Broker state that is not in the log: the time of the last heartbeat, and the metadata offset that the broker has read.
+//! Broker state that is not in the log: the time of the last heartbeat, and the metadata offset that the broker has
+//! read.
 
 use crate::metadata::{Image, MetadataRecord};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{NodeId, Offset};
 use std::collections::BTreeMap;
 
-/// A change of this state.
+/// A change of the broker state that is not in the log. Commands return notes in their `Outcome`, and
+/// `Controller::remember` applies them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
     /// The broker sent a heartbeat.
     Contact { broker: NodeId, epoch: i64, at: Uptime },
     /// The broker has read the metadata log up to this offset.
     Read { broker: NodeId, offset: Offset },
-    /// The broker is shutting down. It may stop only after all other brokers have read the records of this outcome, which move its leaders away.
+    /// The broker is shutting down. It may stop only after all other brokers have read the records of this outcome,
+    /// which move its leaders away.
     ShuttingDown { broker: NodeId },
     /// The broker's session has timed out.
     Silent { broker: NodeId, epoch: i64 },
 }
 
-/// What the heartbeats have told about a registered broker.
+/// The controller's view of a registered broker, from its records and heartbeats.
 pub(super) struct BrokerState {
     pub fenced: bool,
+    /// The metadata offset from the broker's last heartbeat; -1 before the first one.
     pub read: Offset,
+    /// The offset that the broker must have read before it is unfenced: that of its registration, or that of the image
+    /// with which this controller started.
     pub registered_at: Offset,
     /// End of the log when the broker's controlled shutdown began.
     pub shutdown_at: Option<Offset>,
@@ -29,11 +35,14 @@ pub(super) struct BrokerState {
 
 /// The sessions and states of all brokers.
 pub(super) struct Heartbeats {
+    /// Time of the last heartbeat, by broker id and broker epoch. An entry is a session.
     contacts: BTreeMap<(NodeId, i64), Uptime>,
     brokers: BTreeMap<NodeId, BrokerState>,
 }
 
 impl Heartbeats {
+    /// The state of a controller that has just become active. It does not know when the last heartbeats arrived, so
+    /// every unfenced broker gets a full session from `now`.
     pub fn new(image: &Image, now: Uptime) -> Heartbeats {
         let mut heartbeats = Heartbeats {
             contacts: BTreeMap::new(),
@@ -58,12 +67,15 @@ impl Heartbeats {
         self.brokers.get(&id)
     }
 
+    /// Whether a heartbeat with this broker epoch has arrived within the session timeout. Until it has expired, no
+    /// other process may register with this id.
     pub fn has_session(&self, broker: NodeId, epoch: i64, (now, timeout_ms): (Uptime, i64)) -> bool {
         self.contacts
             .get(&(broker, epoch))
             .is_some_and(|at| now - *at <= timeout_ms)
     }
 
+    /// Id and epoch of one broker whose session has timed out, if there is any.
     pub fn expired(&self, now: Uptime, timeout_ms: i64) -> Option<(NodeId, i64)> {
         let late = self.contacts.iter().find(|(_, at)| now - **at > timeout_ms);
         late.map(|(broker, _)| *broker)
@@ -83,6 +95,7 @@ impl Heartbeats {
         active.map(|broker| broker.read).min().unwrap_or(Offset::MAX)
     }
 
+    /// Keeps the states in step with the registrations and fencings in the log.
     pub fn apply(&mut self, offset: Offset, record: &MetadataRecord) {
         match record {
             MetadataRecord::RegisterBroker(record) => {
@@ -115,9 +128,11 @@ impl Heartbeats {
         }
     }
 
+    /// Applies a note. `last` is the offset of the last record in the log.
     pub fn remember(&mut self, note: &Note, last: Offset) {
         match *note {
             Note::Contact { broker, epoch, at } => {
+                // The session of an earlier registration of this broker ends here.
                 self.contacts.retain(|(id, known), _| *id != broker || *known == epoch);
                 self.contacts.insert((broker, epoch), at);
             }

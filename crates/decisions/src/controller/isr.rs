@@ -14,12 +14,14 @@ use std::collections::BTreeSet;
 const FIRST_VERSION_WITH_EPOCHS: i16 = 3;
 
 impl Controller {
+    /// Handles AlterPartition (KIP-497). Only a stale broker epoch refuses the whole request; other errors are per
+    /// partition.
     pub fn alter_partition(
         &self,
         version: i16,
         request: &AlterPartitionRequest,
     ) -> Outcome<Result<AlterPartitionResponse, Refusal>> {
-        // An empty request is answered before authorization, as in Kafka.
+        // An empty request is answered before the broker epoch is checked, as in Kafka.
         if request.topics.is_empty() {
             return Outcome::reply(Ok(AlterPartitionResponse::default()));
         }
@@ -57,6 +59,7 @@ impl Controller {
         )
     }
 
+    /// Validates the new ISR of one partition. `leader` is the broker that sent the request.
     fn alter_one(
         &self,
         version: i16,
@@ -77,6 +80,8 @@ impl Controller {
         };
         check_epochs(leader, partition, wanted)?;
         let recovery = check_isr(partition, wanted, &isr)?;
+        // A fenced or restarted broker must not join the ISR: its fetches may have come from a process that no longer
+        // exists, and whose records are lost.
         if isr.iter().any(|(id, epoch)| !self.is_eligible(*id, *epoch)) {
             return Err(ErrorCode::IneligibleReplica);
         }
@@ -90,6 +95,8 @@ impl Controller {
         let mut after = (**partition).clone();
         if let Some(MetadataRecord::PartitionChange(change)) = &record {
             after.apply(change);
+            // The new ISR can complete a reassignment that removes the sender. The change is written, but the sender
+            // gets an error, because it no longer leads.
             if change.leader != leader && change.leader != UNCHANGED_LEADER {
                 let answer = failed(wanted.partition_index, ErrorCode::NewLeaderElected);
                 return Ok(Altered { record, answer });
@@ -107,7 +114,8 @@ impl Controller {
         Ok(Altered { record, answer })
     }
 
-    /// Whether the broker may join the ISR. A leader that does not know the broker epoch sends -1, which matches every epoch.
+    /// Whether the broker may join the ISR. A leader that does not know the broker epoch sends -1, which matches every
+    /// epoch.
     fn is_eligible(&self, id: NodeId, epoch: i64) -> bool {
         let broker = self.image().broker(id);
         broker.is_some_and(|broker| {
@@ -116,7 +124,9 @@ impl Controller {
     }
 }
 
+/// The result for a partition whose new ISR was accepted.
 struct Altered {
+    /// `None` if the partition already had this state.
     record: Option<MetadataRecord>,
     answer: response::PartitionData,
 }
@@ -131,6 +141,7 @@ fn failed(partition_index: i32, error: ErrorCode) -> response::PartitionData {
 
 /// The checks must run in Kafka's order, because a leader reacts differently to each error code.
 fn check_epochs(leader: NodeId, partition: &Partition, wanted: &request::PartitionData) -> Result<(), ErrorCode> {
+    // The sender knows a newer state than this controller does, so another controller must have taken over.
     if wanted.leader_epoch > partition.leader_epoch || wanted.partition_epoch > partition.partition_epoch {
         return Err(ErrorCode::NotController);
     }
@@ -140,12 +151,15 @@ fn check_epochs(leader: NodeId, partition: &Partition, wanted: &request::Partiti
     if leader != partition.leader {
         return Err(ErrorCode::InvalidRequest);
     }
+    // The sender has not seen the latest change of this partition, so its ISR is based on an old state.
     if wanted.partition_epoch < partition.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     Ok(())
 }
 
+/// The ISR must consist of distinct replicas and include the leader. A leader that is still recovering must be its only
+/// member, and a recovered partition cannot go back to recovering.
 fn check_isr(
     partition: &Partition,
     wanted: &request::PartitionData,

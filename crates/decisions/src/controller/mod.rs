@@ -3,6 +3,9 @@
 //! A command does not change any state (`&self`). It returns an `Outcome`: the records to append, the notes to
 //! remember, and the reply to send once the records are durable. State changes only when the records and notes are
 //! applied, so a failed write leaves no trace.
+//!
+//! Each of the other files adds the commands for one subject to `Controller`. `topics.rs` is a typical one. Every
+//! change of a partition's leader, ISR or replicas goes through `change.rs`.
 
 mod acls;
 mod bootstrap;
@@ -61,7 +64,8 @@ pub struct Outcome<R> {
     pub records: Vec<MetadataRecord>,
     /// Whether all records must take effect together or not at all. Otherwise they may be split into several batches.
     pub atomic: bool,
-    /// Whether the quorum's voter set must be written to the log before the records, as an upgrade of kraft.version to 1 requires.
+    /// Whether the quorum's voter set must be written to the log before the records, as an upgrade of kraft.version to
+    /// 1 requires.
     pub upgrades_quorum: bool,
     /// State that is not in the log. It is lost when another controller takes over.
     pub notes: Vec<Note>,
@@ -70,6 +74,7 @@ pub struct Outcome<R> {
 }
 
 impl<R> Outcome<R> {
+    /// An outcome whose records may be split into several batches.
     pub fn of(records: Vec<MetadataRecord>, reply: R) -> Outcome<R> {
         Outcome {
             records,
@@ -80,6 +85,7 @@ impl<R> Outcome<R> {
         }
     }
 
+    /// An outcome that changes nothing, such as a refusal.
     pub fn reply(reply: R) -> Outcome<R> {
         Outcome::of(Vec::new(), reply)
     }
@@ -88,11 +94,13 @@ impl<R> Outcome<R> {
         Outcome { atomic: true, ..self }
     }
 
+    /// Keeps only the reply, for requests with `validate_only`.
     fn without_records(mut self) -> Outcome<R> {
         self.records.clear();
         self
     }
 
+    /// Converts the reply and keeps everything else.
     pub fn map<S>(self, convert: impl FnOnce(R) -> S) -> Outcome<S> {
         Outcome {
             records: self.records,
@@ -106,12 +114,14 @@ impl<R> Outcome<R> {
 
 /// Time and randomness. Commands get them as input, so that tests can repeat a run exactly.
 pub struct Moment<'a> {
+    /// Monotonic time, for broker sessions.
     pub now: Uptime,
+    /// Wall-clock time, for the timestamps of delegation tokens.
     pub date: Timestamp,
     pub random: &'a mut Random,
 }
 
-/// An action that needs authorization.
+/// An operation that a command asks `Rights` about. These are the ACL operations of the same names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Create,
@@ -122,7 +132,8 @@ pub enum Action {
     AlterConfigs,
 }
 
-/// Tells what the caller is authorized to do.
+/// Tells what the caller is authorized to do. Commands ask it for each topic or resource, because a request can be
+/// allowed for some and denied for others.
 pub trait Rights: Send + Sync {
     fn topic(&self, action: Action, name: &str) -> bool;
     fn resource(&self, action: Action, resource: &ConfigResource) -> bool;
@@ -162,12 +173,14 @@ pub struct Caller<'a> {
     /// The principal, written `Type:name`.
     pub principal: &'a str,
     pub rights: &'a dyn Rights,
+    /// Limits how many partitions the caller may create and delete.
     pub permits: &'a dyn Permits,
     /// Whether a broker forwarded the request. That broker has already checked what only a broker can check.
     pub forwarded: bool,
 }
 
 impl Caller<'_> {
+    /// A caller with all rights and no quota. Its requests count as forwarded.
     pub fn any(version: i16) -> Caller<'static> {
         Caller {
             version,
@@ -181,28 +194,39 @@ impl Caller<'_> {
 
 /// Facts about the cluster and this node that are not in the configuration.
 pub struct Settings {
+    /// A broker that registers with another cluster id is refused.
     pub cluster_id: CompactString,
     /// Supported feature levels, including `metadata.version` and `kraft.version`.
     pub features: BTreeMap<CompactString, VersionRange>,
+    /// The finalized `kraft.version`. Unlike other features it is stored in control records, so the image does not have
+    /// it.
     pub kraft_version: i16,
     /// Id of the directory that holds the metadata log; zero if it has none.
     pub directory: Uuid,
 }
 
-/// The controller's state: the metadata image and what it needs besides to answer requests.
+/// The active controller: the metadata image, and the state besides it that commands need. It is the counterpart of the
+/// managers in Kafka's `QuorumController`.
+///
+/// The caller runs one command at a time. It appends the records of the `Outcome`, passes them to `apply` and the notes
+/// to `remember`, and sends the reply once the records are durable.
 pub struct Controller {
     settings: Settings,
     configuration: Configuration,
+    /// The image with all appended records, including those that are not durable yet.
     replay: Replay,
     heartbeats: Heartbeats,
+    /// Finds existing topics whose names differ from a new one only in `.` and `_`.
     collisions: Collisions,
+    /// Finds delegation tokens by their HMAC.
     signatures: Signatures,
     /// Offset of the next record.
     end: Offset,
 }
 
 impl Controller {
-    /// Continues from the replayed log, with `end` as the next offset. Every unfenced broker starts a new session at `now`.
+    /// Continues from the replayed log, with `end` as the next offset. Every unfenced broker starts a new session at
+    /// `now`.
     pub fn new(settings: Settings, config: BrokerConfig, replay: Replay, (end, now): (Offset, Uptime)) -> Controller {
         let image = replay.image();
         let mut collisions = Collisions::default();
@@ -221,6 +245,7 @@ impl Controller {
         }
     }
 
+    /// The metadata that commands decide on. It may contain records that are not durable yet.
     pub fn image(&self) -> &Image {
         self.replay.image()
     }
@@ -229,6 +254,7 @@ impl Controller {
         &self.settings
     }
 
+    /// The offset that the next record will get.
     pub fn end(&self) -> Offset {
         self.end
     }
@@ -266,7 +292,8 @@ impl Controller {
         self.heartbeats.remember(note, self.end - 1);
     }
 
-    /// Returns the image with all records applied so far. Callers wait until those records are durable before they use it.
+    /// Returns the image with all records applied so far. Callers wait until those records are durable before they use
+    /// it.
     pub fn publish(&mut self) -> (Arc<Image>, Changes) {
         let (image, changes) = self.replay.publish();
         changes
@@ -291,6 +318,7 @@ impl Controller {
         self.image().metadata_version().unwrap_or(MetadataVersion::MINIMUM)
     }
 
+    /// Whether the broker is registered, unfenced and not in controlled shutdown.
     fn is_active(&self, broker: NodeId) -> bool {
         self.image().broker(broker).is_some_and(|broker| broker.is_active())
     }
@@ -299,6 +327,7 @@ impl Controller {
         self.image().topic_config(topic)?.get(key)
     }
 
+    /// The topic's `unclean.leader.election.enable`, or else the default from this node's configuration.
     fn unclean_election_allowed(&self, topic: &str) -> bool {
         match self.topic_value(topic, "unclean.leader.election.enable") {
             Some(value) => value.trim().eq_ignore_ascii_case("true"),

@@ -24,7 +24,8 @@ pub fn check_topic_name(name: &str) -> Result<(), String> {
     Err(format!("Topic name is invalid: {reason}"))
 }
 
-/// Topics with `.` or `_` in their names. Metric names replace `.` by `_`, so such topics can collide. The key is the name after the replacement.
+/// Topics with `.` or `_` in their names. Metric names replace `.` by `_`, so such topics can collide. The key is the
+/// name after the replacement.
 #[derive(Default)]
 pub(super) struct Collisions(BTreeMap<String, BTreeSet<CompactString>>);
 
@@ -51,6 +52,7 @@ impl Collisions {
     }
 }
 
+/// The name as it appears in metrics, or `None` if it has neither `.` nor `_` and so cannot collide.
 fn shared(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

@@ -1,4 +1,5 @@
-//! Chooses brokers for new replicas. It goes round-robin over the racks, and round-robin over the brokers in each rack, so that load spreads evenly.
+//! Chooses brokers for new replicas. It goes round-robin over the racks, and round-robin over the brokers in each rack,
+//! so that load spreads evenly.
 //!
 //! A broker gets at most one replica of a partition. The first replica, which will lead, is never on a fenced broker.
 //! In each rack, unfenced brokers are chosen before fenced ones.
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 pub struct UsableBroker {
     pub id: NodeId,
     pub rack: Option<CompactString>,
+    /// A fenced broker can get followers, but never the first replica of a partition.
     pub fenced: bool,
 }
 
@@ -90,7 +92,8 @@ impl Controller {
     }
 }
 
-/// Returns the replicas for each partition, with the preferred leader first. The error has Kafka's wording.
+/// Returns the replicas for each partition, with the preferred leader first. The error has Kafka's wording. All
+/// partitions of a topic are placed in one call, so that they spread over the brokers.
 pub fn place(
     partitions: usize,
     replication_factor: i16,
@@ -121,18 +124,23 @@ pub fn place(
 #[derive(Default)]
 struct Ring {
     brokers: Vec<NodeId>,
+    /// Number of brokers that the current partition has taken from this ring.
     taken: usize,
+    /// Position of the first broker for the current partition.
     start: usize,
+    /// The `Racks::epoch` for which `taken` and `start` are valid.
     epoch: usize,
 }
 
 impl Ring {
+    /// Moves the start to a random broker, so that not every topic begins on the same one.
     fn turn(&mut self, random: &mut Random) {
         if !self.brokers.is_empty() {
             self.start = random.below(self.brokers.len());
         }
     }
 
+    /// The next broker for the partition that `epoch` stands for, or `None` if that partition has used them all.
     fn next(&mut self, epoch: usize) -> Option<NodeId> {
         let count = self.brokers.len();
         if count > 0 && self.epoch != epoch {
@@ -149,7 +157,7 @@ impl Ring {
     }
 }
 
-/// The brokers of one rack.
+/// The brokers of one rack. Brokers without a rack form one rack together.
 #[derive(Default)]
 struct Rack {
     unfenced: Ring,
@@ -159,8 +167,11 @@ struct Rack {
 /// All racks, and the position at which the next partition starts.
 struct Racks {
     racks: Vec<Rack>,
+    /// Number of unfenced brokers in all racks.
     unfenced: usize,
+    /// Number of partitions placed since the last shuffle. It tells the rings when a new partition begins.
     epoch: usize,
+    /// The rack with which the next partition begins.
     start: usize,
 }
 
@@ -192,6 +203,8 @@ impl Racks {
 
     /// The caller has checked that there are at least as many brokers as replicas, and that one broker is unfenced.
     fn place(&mut self, replicas: usize, random: &mut Random) -> Vec<NodeId> {
+        // Shuffle after as many partitions as there are possible leaders. Otherwise the same replica lists would
+        // repeat, and all partitions of a failed broker would move to the same successor.
         if self.epoch == self.unfenced && self.unfenced > 1 {
             self.shuffle(random);
             self.epoch = 0;
@@ -202,6 +215,7 @@ impl Racks {
         let count = self.racks.len();
         let epoch = self.epoch;
         let mut placed = Vec::with_capacity(replicas);
+        // The leader is the next unfenced broker of the first rack that has one.
         let mut leader_rack = None;
         for step in 0..count {
             let rack = (self.start + step) % count;
@@ -211,6 +225,7 @@ impl Racks {
                 break;
             }
         }
+        // The followers come from one rack after the other.
         let mut rack = self.start;
         while placed.len() < replicas {
             // Skip the leader's rack once, so that the second replica is on another rack.

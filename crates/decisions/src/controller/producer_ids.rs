@@ -10,6 +10,8 @@ use ottla_schema::producer_ids_record::ProducerIdsRecord;
 const BLOCK: i32 = 1000;
 
 impl Controller {
+    /// Gives the broker the next block. The record stores only where the following block begins, so ids that a broker
+    /// has not used when it stops are never used.
     pub fn allocate_producer_ids(
         &self,
         request: &AllocateProducerIdsRequest,

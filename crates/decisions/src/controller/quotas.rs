@@ -12,6 +12,7 @@ use ottla_schema::client_quota_record::ClientQuotaRecord;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+// The three entity types, as requests and records name them.
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
@@ -19,20 +20,24 @@ const IP: &str = "ip";
 /// Type of a quota's value.
 #[derive(Clone, Copy)]
 enum Number {
+    /// Any positive number. The other two types allow only whole numbers, up to the limit of Java's `int` or `long`.
     Fraction,
     Int,
     Long,
 }
 
+/// The quotas that users and client ids can have.
 const CLIENT_KEYS: &[(&str, Number)] = &[
     ("producer_byte_rate", Number::Long),
     ("consumer_byte_rate", Number::Long),
     ("request_percentage", Number::Fraction),
     ("controller_mutation_rate", Number::Fraction),
 ];
+/// The quota that IP addresses can have (KIP-612).
 const IP_KEYS: &[(&str, Number)] = &[("connection_creation_rate", Number::Int)];
 
 impl Controller {
+    /// Handles AlterClientQuotas (KIP-546). Each entity succeeds or fails by itself.
     pub fn alter_client_quotas(&self, request: &AlterClientQuotasRequest) -> Outcome<AlterClientQuotasResponse> {
         let mut results: BTreeMap<QuotaEntity, Result<(), Refusal>> = BTreeMap::new();
         let mut records = Vec::new();
@@ -82,6 +87,7 @@ impl Controller {
         }
     }
 
+    /// The records for the quotas of one entity. A quota that already has the requested value needs none.
     fn alter_entity(&self, entity: &QuotaEntity, entry: &EntryData) -> Result<Vec<MetadataRecord>, Refusal> {
         let mut wanted: BTreeMap<&CompactString, Option<f64>> = BTreeMap::new();
         for op in &entry.ops {
@@ -157,6 +163,8 @@ fn is_address(text: &str) -> bool {
     text == "localhost" || text.parse::<IpAddr>().is_ok()
 }
 
+/// A quota must be one of `keys`, positive, and within its type. Requests carry all values as doubles, even whole
+/// numbers.
 fn check_value(keys: &[(&str, Number)], key: &str, value: f64) -> Result<(), Refusal> {
     let known = keys.iter().find(|(name, _)| *name == key);
     let (_, number) = known.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;

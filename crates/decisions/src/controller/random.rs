@@ -2,7 +2,7 @@
 
 use ottla_base::types::Uuid;
 
-/// State of the generator.
+/// The controller's source of topic ids and replica placements. It is not cryptographically secure.
 pub struct Random([u64; 4]);
 
 impl Random {
@@ -11,12 +11,14 @@ impl Random {
         for (word, bytes) in state.iter_mut().zip(seed.chunks_exact(8)) {
             *word = bytes.iter().fold(0, |word, byte| (word << 8) | u64::from(*byte));
         }
+        // From a state of all zeros, the generator would return only zeros.
         if state == [0; 4] {
             state[0] = 1;
         }
         Random(state)
     }
 
+    /// Returns the next 64 random bits.
     pub fn draw(&mut self) -> u64 {
         let [a, b, c, d] = self.0;
         let result = a.wrapping_add(d).rotate_left(23).wrapping_add(a);
@@ -31,17 +33,20 @@ impl Random {
         (self.draw() % bound as u64) as usize
     }
 
+    /// Puts the items into a random order (Fisher-Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));
         }
     }
 
-    /// Returns an id that is not reserved and does not begin with a dash, because command-line tools would take that for an option.
+    /// Returns an id that is not reserved and does not begin with a dash, because command-line tools would take that
+    /// for an option.
     pub fn uuid(&mut self) -> Uuid {
         loop {
             let bits = (u128::from(self.draw()) << 64) | u128::from(self.draw());
             let id = Uuid::from_random(bits.to_be_bytes());
+            // The first six bits are the first character of the id in URL-safe Base64, where 62 is the dash.
             if !id.is_reserved() && id.0[0] >> 2 != 62 {
                 return id;
             }

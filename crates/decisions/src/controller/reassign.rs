@@ -1,4 +1,7 @@
 //! AlterPartitionReassignments and ListPartitionReassignments: move partitions to other brokers, or cancel such a move.
+//!
+//! A reassignment (KIP-455) first extends the replica list to the old and the new brokers together, and marks which are
+//! being added and removed. It completes in `change.rs`, usually when the leader reports the added replicas as in sync.
 
 use crate::controller::change::Election;
 use crate::controller::refusal::answer;
@@ -16,12 +19,14 @@ use ottla_schema::list_partition_reassignments_response::{
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Controller {
+    /// Starts, replaces or cancels the reassignment of each partition in the request.
     pub fn alter_reassignments(
         &self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Outcome<AlterPartitionReassignmentsResponse> {
-        // Each record is computed against the current image, so two records for one partition would mix two assignments, and could
-        // leave it with replicas that neither of them keeps. If a request names a partition twice, only the last assignment counts.
+        // Each record is computed against the current image, so two records for one partition would mix two
+        // assignments, and could leave it with replicas that neither of them keeps. If a request names a partition
+        // twice, only the last assignment counts.
         let mut changes = BTreeMap::new();
         let mut responses = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
@@ -62,6 +67,7 @@ impl Controller {
         Outcome::of(changes.into_values().collect(), response).atomic()
     }
 
+    /// The record for one partition, or `None` if nothing changes. A null replica list cancels the reassignment.
     fn reassign(
         &self,
         name: &str,
@@ -86,6 +92,7 @@ impl Controller {
                     without(replicas, &partition.replicas),
                 );
                 let mut change = self.change(topic, partition);
+                // The replicas that will be removed stay at the end of the list until the reassignment completes.
                 change.replicas = replicas.iter().chain(&removing).copied().collect();
                 if !removing.is_empty() {
                     change.removing = removing;
@@ -98,6 +105,8 @@ impl Controller {
         }
     }
 
+    /// Drops the replicas that were being added. If only those are in sync, this needs an unclean election, which the
+    /// topic must allow.
     fn cancel_reassignment(&self, topic: &Topic, partition: &Partition) -> Result<Option<MetadataRecord>, Refusal> {
         if !partition.is_reassigning() {
             return Err(Refusal::bare(ErrorCode::NoReassignmentInProgress));
@@ -134,6 +143,7 @@ impl Controller {
         Ok(change.build())
     }
 
+    /// Lists the reassignments in progress. Unknown topics and partitions are left out without an error.
     pub fn list_reassignments(
         &self,
         request: &ListPartitionReassignmentsRequest,
@@ -194,6 +204,7 @@ fn without(these: &[NodeId], those: &[NodeId]) -> Vec<NodeId> {
     difference.into_iter().collect()
 }
 
+/// Refuses a change of the replication factor. During a reassignment, the factor is that of its target.
 fn check_factor(partition: &Partition, wanted: usize) -> Result<(), Refusal> {
     let stays = partition
         .replicas
@@ -299,7 +310,8 @@ mod tests {
         };
         for (assignments, replicas, after) in [
             ([&[2, 3][..], &[0, 1, 4]], &[0, 1, 4][..], &[0, 1, 4][..]),
-            // A partition that moves at once: its first record elects broker 1, its second would keep broker 0 as leader.
+            // A partition that moves at once: its first record elects broker 1, its second would keep broker 0 as
+            // leader.
             ([&[1], &[0]], &[0], &[0]),
             ([&[2, 3], &[0, 1]], &[0, 1], &[0, 1]),
         ] {

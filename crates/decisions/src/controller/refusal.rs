@@ -3,7 +3,7 @@
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 
-/// An error code with its message.
+/// An error code with its message. The messages follow Kafka's wording, because tools show them to users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub code: ErrorCode,
@@ -30,6 +30,7 @@ impl Refusal {
         Refusal { code, message: None }
     }
 
+    /// For a command that needs more than `MAX_RECORDS_PER_COMMAND` records.
     pub(super) fn too_large() -> Refusal {
         Refusal::new(
             ErrorCode::PolicyViolation,

@@ -18,11 +18,14 @@ use std::collections::BTreeMap;
 const MOST_ITERATIONS: i32 = 16384;
 
 impl Controller {
+    /// Sets and deletes SCRAM credentials (KIP-554). A user may appear only once in a request, even with different
+    /// mechanisms.
     pub fn alter_scram(
         &self,
         request: &AlterUserScramCredentialsRequest,
     ) -> Outcome<AlterUserScramCredentialsResponse> {
         let mut users: BTreeMap<CompactString, Result<MetadataRecord, Refusal>> = BTreeMap::new();
+        // A user's first error is kept. A second valid change of the same user turns the first one into an error, too.
         let mut add = |name: &CompactString, record: &dyn Fn() -> Result<MetadataRecord, Refusal>| {
             let result = match users.get(name) {
                 Some(Err(_)) => return,
@@ -91,6 +94,7 @@ fn check_user(name: &str, mechanism: i8) -> Result<Mechanism, Refusal> {
     Mechanism::from_number(mechanism).ok_or_else(unknown)
 }
 
+/// The record that creates or replaces a credential. The client has already salted the password.
 fn upsert(wanted: &ScramCredentialUpsertion) -> Result<MetadataRecord, Refusal> {
     let mechanism = check_user(&wanted.name, wanted.mechanism)?;
     let unacceptable = |message: &str| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));

@@ -47,7 +47,8 @@ impl World {
         World::of_quorum(1)
     }
 
-    /// Creates a controller with kraft.version 1, where the log contains the voters, or 0, where the configuration does.
+    /// Creates a controller with kraft.version 1, where the log contains the voters, or 0, where the configuration
+    /// does.
     pub fn of_quorum(kraft_version: i16) -> World {
         let range = |min, max| VersionRange { min, max };
         let settings = Settings {

@@ -1,4 +1,7 @@
 //! Creates, renews and expires delegation tokens. Their signatures are never written to the log.
+//!
+//! A delegation token (KIP-48) lets a client log in with SCRAM in the name of the token's owner. Its password is its
+//! signature: an HMAC of the token id under the secret key in the configuration of every node.
 
 use crate::auth::tokens::{Secret, is_expired, may_renew, parts};
 use crate::controller::{Controller, Moment, Outcome};
@@ -22,7 +25,8 @@ const MOST_REMOVED_AT_ONCE: usize = 1000;
 /// tokens, and every node keeps them in memory.
 const MOST_ROOM: usize = 16 << 20;
 
-/// Tokens by signature. Without this map, a request with an invalid signature would need the signatures of all tokens to be computed.
+/// Tokens by signature. Without this map, a request with an invalid signature would need the signatures of all tokens
+/// to be computed.
 #[derive(Default)]
 pub(super) struct Signatures {
     signed: HashMap<Vec<u8>, Signed>,
@@ -33,11 +37,14 @@ pub(super) struct Signatures {
 /// A token in the map of signatures.
 struct Signed {
     id: CompactString,
+    /// The principal that created the token, and whose memory limit it counts against.
     requester: CompactString,
+    /// Approximate size of the token in bytes.
     room: usize,
 }
 
 impl Signatures {
+    /// Signs all tokens of the image. The map is empty if no secret key is configured.
     pub fn of(config: &BrokerConfig, image: &Image) -> Signatures {
         let mut signatures = Signatures::default();
         if let Some(secret) = Secret::of(config) {
@@ -47,6 +54,7 @@ impl Signatures {
         signatures
     }
 
+    /// Keeps the map in step with the log. Records that are not about tokens are ignored.
     pub fn apply(&mut self, config: &BrokerConfig, record: &MetadataRecord) {
         let (id, token) = match record {
             MetadataRecord::DelegationToken(token) => (&token.token_id, Some(token)),
@@ -58,6 +66,7 @@ impl Signatures {
         }
     }
 
+    /// Stores the token with this id, or removes it if `token` is `None`.
     fn replace(&mut self, secret: &Secret<'_>, id: &CompactString, token: Option<&DelegationToken>) {
         let signature = secret.sign(id);
         if let Some(old) = self.signed.remove(&signature)
@@ -79,6 +88,7 @@ impl Signatures {
         }
     }
 
+    /// Whether the principal that requests this token stays within `MOST_ROOM` with it.
     fn has_room_for(&self, token: &DelegationToken) -> bool {
         let taken = self.rooms.get(&token.requester).copied().unwrap_or(0);
         taken + room(token) <= MOST_ROOM
@@ -92,7 +102,8 @@ fn room(token: &DelegationToken) -> usize {
 }
 
 impl Controller {
-    /// `owner` and `requester` are written `Type:name`.
+    /// Creates a token that logs in as `owner`. `owner` and `requester` are written `Type:name`. The caller must have
+    /// checked that the requester may create tokens for this owner.
     pub fn create_token(
         &self,
         moment: &mut Moment<'_>,
@@ -139,6 +150,7 @@ impl Controller {
         Outcome::of(vec![token.into()], response).atomic()
     }
 
+    /// Sets the expiry of a token to one renewal period from now, but not beyond its maximum lifetime.
     pub fn renew_token(
         &self,
         now: Timestamp,
@@ -195,7 +207,7 @@ impl Controller {
         }
     }
 
-    /// Returns `true` if there may be more expired tokens.
+    /// Removes a limited number of expired tokens. Returns `true` if there may be more.
     pub fn remove_expired_tokens(&self, now: Timestamp) -> Outcome<bool> {
         let tokens = self.image().delegation_tokens();
         let expired = tokens.filter(|token| is_expired(token, now));
@@ -204,6 +216,7 @@ impl Controller {
         Outcome::of(records, more)
     }
 
+    /// The key that signs tokens, or the error for a cluster that cannot use tokens.
     fn token_secret(&self) -> Result<Secret<'_>, ErrorCode> {
         let secret = Secret::of(self.config()).ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
         if self.level().delegation_tokens() {
@@ -217,6 +230,7 @@ impl Controller {
         self.config().values().long("delegation.token.expiry.time.ms")
     }
 
+    /// Finds a token by its HMAC, which is how requests to renew or expire it name it.
     fn signed_token(&self, signature: &[u8]) -> Result<&DelegationToken, ErrorCode> {
         self.token_secret()?;
         let signed = self.signatures.signed.get(signature);
@@ -230,6 +244,7 @@ fn shorter(most: i64, wanted: i64) -> i64 {
     if wanted > 0 { most.min(wanted) } else { most }
 }
 
+/// A copy of the token with a new expiry, limited by its maximum lifetime.
 fn living_until(token: &DelegationToken, until: Timestamp) -> DelegationToken {
     DelegationToken {
         expiration_timestamp: until.min(token.max_timestamp),

@@ -15,9 +15,11 @@ use ottla_schema::create_topics_response::{CreatableTopicConfigs, CreatableTopic
 use ottla_schema::topic_record::TopicRecord;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+/// The name of the metadata log. No topic may have it.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 impl Controller {
+    /// Handles CreateTopics. Each topic succeeds or fails by itself, unless the request as a whole is too large.
     pub fn create_topics(
         &self,
         moment: &mut Moment<'_>,
@@ -57,7 +59,8 @@ impl Controller {
         }
     }
 
-    /// Returns an error only if the request needs too many partitions or records in total. Otherwise each topic has its own result.
+    /// Returns an error only if the request needs too many partitions or records in total. Otherwise each topic has its
+    /// own result.
     fn create_all(
         &self,
         moment: &mut Moment<'_>,
@@ -84,6 +87,7 @@ impl Controller {
         Ok((records, results))
     }
 
+    /// The number of partitions that the topic would get. In the request, -1 stands for `num.partitions`.
     fn partition_count(&self, topic: &CreatableTopic) -> i64 {
         match topic.num_partitions {
             _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
@@ -92,6 +96,8 @@ impl Controller {
         }
     }
 
+    /// Appends the records of one topic to `records`: the topic, its configs, then its partitions. After an error,
+    /// nothing was appended.
     fn create_topic(
         &self,
         moment: &mut Moment<'_>,
@@ -129,6 +135,7 @@ impl Controller {
         Ok(result)
     }
 
+    /// A random id that no existing topic has.
     fn fresh_topic_id(&self, moment: &mut Moment<'_>) -> Uuid {
         loop {
             let id = moment.random.uuid();
@@ -138,6 +145,7 @@ impl Controller {
         }
     }
 
+    /// Checks that the name is valid, is not taken, and does not collide with another topic's name in metrics.
     fn check_new_name(&self, name: &str) -> Result<(), Refusal> {
         if self.image().topic_id(name).is_some() {
             return Err(Refusal::new(
@@ -152,6 +160,7 @@ impl Controller {
         check_topic_name(name).map_err(|message| Refusal::new(ErrorCode::InvalidTopicException, message))
     }
 
+    /// Validates the configs of a new topic and returns their records.
     fn creation_configs(&self, caller: &Caller<'_>, topic: &CreatableTopic) -> Result<Vec<MetadataRecord>, Refusal> {
         let nulls: Vec<&str> = topic
             .configs
@@ -183,6 +192,8 @@ impl Controller {
         Ok(records)
     }
 
+    /// The partitions of a topic whose replicas the request lists. They must be numbered from 0 without gaps, and all
+    /// have the same number of replicas.
     fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
         let invalid = |what| {
             let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
@@ -221,6 +232,7 @@ impl Controller {
         Ok(partitions)
     }
 
+    /// A new partition on these brokers. The active ones form its ISR, and there must be at least one.
     pub(super) fn assigned_partition(&self, index: i32, replicas: &[NodeId]) -> Result<Partition, Refusal> {
         let isr = self.active_of(replicas);
         if isr.is_empty() {
@@ -238,6 +250,7 @@ impl Controller {
         ))
     }
 
+    /// The partitions of a topic whose replicas the controller chooses.
     fn placed_partitions(&self, moment: &mut Moment<'_>, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             let message = "Replication factor must be larger than 0, or -1 to use the default value.";
@@ -270,6 +283,7 @@ impl Controller {
         Ok(partitions)
     }
 
+    /// The replicas on active brokers, in the same order. They are the first ISR of a new partition.
     pub(super) fn active_of(&self, replicas: &[NodeId]) -> Vec<NodeId> {
         replicas
             .iter()
@@ -278,6 +292,8 @@ impl Controller {
             .collect()
     }
 
+    /// The response row of a created topic, with its effective configs (KIP-525). A caller that may not describe
+    /// configs gets neither those nor the numbers of partitions and replicas.
     fn describe_new(
         &self,
         caller: &Caller<'_>,
