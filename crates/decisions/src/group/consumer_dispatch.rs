@@ -1,4 +1,7 @@
 //! Passes requests, records and timers to consumer groups (KIP-848), and creates these groups.
+//!
+//! A `ConsumerGroup` returns its decisions as `Changes`. This file adds them to the turn, and starts the background
+//! tasks that they ask for.
 
 use crate::group::classic::refused_join;
 use crate::group::consumer::commit::Committer;
@@ -26,10 +29,12 @@ use ottla_schema::sync_group_request::SyncGroupRequest;
 use ottla_schema::sync_group_response::SyncGroupResponse;
 use tracing::warn;
 
-/// Delay before a timer's changes that could not be written are tried again. The configuration may allow larger batches by then.
+/// Delay before a timer's changes that could not be written are tried again. The configuration may allow larger batches
+/// by then.
 const RETRY_MS: i32 = 10_000;
 
 impl Groups {
+    /// Handles ConsumerGroupHeartbeat. `fault` says why the member's regular expression is invalid, if it is.
     pub(in crate::group) fn consumer_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -46,6 +51,7 @@ impl Groups {
             })
     }
 
+    /// Like `consumer_heartbeat`, but returns a refusal as an error.
     fn beat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -59,6 +65,7 @@ impl Groups {
             self.carry(turn, id, outcome.changes)?;
             return Ok(outcome.response);
         }
+        // There is no consumer group with this id yet. The new one is stored only after its records were accepted.
         let (mut group, mut changes) = self.begin(turn, client, request)?;
         let mut outcome = group.heartbeat(turn.world, client, request, fault)?;
         changes.records.append(&mut outcome.changes.records);
@@ -70,7 +77,8 @@ impl Groups {
         Ok(outcome.response)
     }
 
-    /// Creates a group for a member that joins, either new or converted from a classic group. It is kept only if the join succeeds.
+    /// Creates a group for a member that joins, either new or converted from a classic group. It is kept only if the
+    /// join succeeds.
     fn begin(
         &mut self,
         turn: &mut Turn<'_>,
@@ -82,6 +90,7 @@ impl Groups {
         begun.check(turn.world, client, request)?;
         let mut changes = Changes::default();
         match self.groups.get_mut(id) {
+            // An empty classic group is replaced, and one with members is converted.
             None if request.member_epoch == JOIN => {}
             Some(Group::Classic(group)) if request.member_epoch == JOIN && group.is_empty() => {
                 changes.records.push(group.tombstone());
@@ -105,7 +114,8 @@ impl Groups {
         Ok((begun, changes))
     }
 
-    /// Adds the group's records and timers to the decision.
+    /// Adds the group's records and timers to the decision, and starts its background tasks. If the records cannot be
+    /// written, it returns an error and does none of this.
     fn carry(&mut self, turn: &mut Turn<'_>, id: &CompactString, mut changes: Changes) -> Result<(), Refusal> {
         if let Some(downgrade) = changes.downgrade.take() {
             return self.downgrade(turn, id, &downgrade, changes);
@@ -150,7 +160,8 @@ impl Groups {
         }
     }
 
-    /// A background task has matched another pattern of the group. When all are matched, the results are written and the group epoch increases.
+    /// A background task has matched another pattern of the group. When all are matched, the results are written and
+    /// the group epoch increases.
     pub(in crate::group) fn matched(&mut self, turn: &mut Turn<'_>, id: CompactString, mut matching: Matching) {
         let Some(group) = self.consumer_mut(&id).filter(|group| group.is_resolving()) else {
             return;
@@ -158,6 +169,8 @@ impl Groups {
         if !matching.has_matched_all() {
             return go_on_matching(turn, id, matching);
         }
+        // The results may not fit into one batch, so each command writes one piece. An empty piece means that all are
+        // written.
         let piece = matching.next_piece(turn.room());
         let is_last = piece.is_empty();
         let changes = if is_last {
@@ -200,6 +213,7 @@ impl Groups {
         Some(joined.unwrap_or_else(|(id, error)| refused_join(client, &id, error)))
     }
 
+    /// SyncGroup of a member that uses the classic protocol in a consumer group.
     pub(in crate::group) fn sync_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -211,6 +225,7 @@ impl Groups {
         })
     }
 
+    /// Heartbeat of a member that uses the classic protocol in a consumer group.
     pub(in crate::group) fn heartbeat_of_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -259,6 +274,7 @@ impl Groups {
         }
     }
 
+    /// Passes an expired timer to its group. If the resulting records cannot be written, the timer is set again.
     pub(in crate::group) fn consumer_timer(
         &mut self,
         turn: &mut Turn<'_>,
@@ -274,13 +290,15 @@ impl Groups {
         }
     }
 
-    /// Applies a record of a consumer group. Creates the group with its first record, and removes it with its last tombstone.
+    /// Applies a record of a consumer group. Creates the group with its first record, and removes it with its last
+    /// tombstone.
     pub(in crate::group) fn apply_to_consumer_group(&mut self, record: &Record) {
         let Some((id, takes_back)) = consumer::subject(record) else {
             return;
         };
         if !matches!(self.groups.get(id), Some(Group::Consumer(_))) {
-            // When a consumer group has been converted to a classic group, it is already replaced in memory before its tombstones are applied.
+            // When a consumer group has been converted to a classic group, it is already replaced in memory before its
+            // tombstones are applied.
             if takes_back || (self.live && self.classic(id).is_some()) {
                 return;
             }
@@ -297,6 +315,7 @@ impl Groups {
         }
     }
 
+    /// ConsumerGroupDescribe for one group. A classic group counts as not found.
     pub(in crate::group) fn describe_consumer(&mut self, turn: &Turn<'_>, id: CompactString) -> DescribedConsumerGroup {
         let (error, text) = match self.groups.get_mut(&id) {
             Some(Group::Consumer(group)) => return group.describe(turn.world),
@@ -319,12 +338,14 @@ impl Groups {
     }
 }
 
+/// Starts a background task for the next step of the matching. Its result comes back as `Command::Matched`.
 fn go_on_matching(turn: &mut Turn<'_>, id: CompactString, matching: Matching) {
     let errand = move || Command::Matched(id, matching.go_on());
     turn.decision.errands.push(Box::new(errand));
 }
 
-/// Whether a client may commit these offsets of the group.
+/// Whether a client may commit these offsets of the group. The first partition that is refused refuses the whole
+/// commit.
 pub fn check_commit(group: &ConsumerGroup, client: &Client, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
     let committer = Committer {
         member_id: &request.member_id,
@@ -343,6 +364,7 @@ pub fn check_commit(group: &ConsumerGroup, client: &Client, request: &OffsetComm
     Ok(())
 }
 
+/// Adds the timers of a consumer group to the decision. A time of `None` stops the timer.
 pub fn set_timers(
     turn: &mut Turn<'_>,
     id: &CompactString,

@@ -13,9 +13,11 @@ use ottla_schema::list_groups_response::ListedGroup;
 /// Before this version, an unknown group was described as a dead one.
 const FIRST_WITH_GROUP_ID_NOT_FOUND: i16 = 6;
 
+/// The group type of classic groups in ListGroups (KIP-848).
 const CLASSIC: &str = "classic";
 
 impl Groups {
+    /// DescribeGroups for one classic group. The protocol is shown only while the group is stable.
     pub(in crate::group) fn describe(&self, client: &Client, id: CompactString) -> DescribedGroup {
         let group = match self.groups.get(&id) {
             Some(Group::Classic(group)) => group,
@@ -33,7 +35,8 @@ impl Groups {
         }
     }
 
-    /// Lists the groups with these states and types, in the order of Kafka's hash table. An unknown state or type matches no group.
+    /// Lists the groups with these states and types, in the order of Kafka's hash table. An unknown state or type
+    /// matches no group.
     pub(in crate::group) fn list(&self, states: &Filter, types: &Filter) -> Vec<ListedGroup> {
         let fits = |wanted: &Filter, have: &str| wanted.is_empty() || wanted.contains(&have.to_ascii_lowercase());
         let listed = self.groups.iter().filter_map(|(id, group)| {
@@ -53,11 +56,13 @@ impl Groups {
         listed
     }
 
+    /// Deletes a group together with its offsets. Only a group without members can be deleted.
     pub(in crate::group) fn delete(&self, turn: &mut Turn<'_>, id: CompactString) -> DeletableGroupResult {
         let error = match self.groups.get(&id) {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if !group.is_empty() => ErrorCode::NonEmptyGroup,
             Some(group) => {
+                // The offsets come first, so that the log never has offsets of a group that is already deleted.
                 let mut records = self.offsets.tombstones(&id);
                 records.extend(group.tombstones());
                 match turn.record_all(records) {
@@ -76,6 +81,7 @@ impl Groups {
     }
 }
 
+/// The answer for a group that cannot be described. `why` completes the sentence "Group X …".
 fn dead(client: &Client, id: CompactString, why: &str) -> DescribedGroup {
     let dead = DescribedGroup {
         group_id: id,

@@ -12,12 +12,13 @@ use ottla_schema::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::writer::Writer;
 
-/// Metadata that is not in the consumer protocol's format. In Kafka, only the first kind is reported to the client by name; the second one leads to
-/// an unexpected exception.
+/// Metadata that is not in the consumer protocol's format. In Kafka, only the first kind is reported to the client by
+/// name; the second one leads to an unexpected exception.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
     /// The version is invalid, or the data ends within a number.
     Foreign,
+    /// A length or another part of the encoding is impossible.
     Nonsense,
 }
 
@@ -32,14 +33,17 @@ impl From<DecodeError> for Malformed {
     }
 }
 
+/// The version at the start of a subscription or an assignment.
 pub fn version(bytes: &Bytes) -> Result<i16, Malformed> {
     Ok(Reader::new(bytes.clone()).i16()?)
 }
 
+/// Decodes the metadata that a consumer sends with JoinGroup.
 pub fn subscription(bytes: &Bytes) -> Result<ConsumerProtocolSubscription, Malformed> {
     decode(bytes)
 }
 
+/// Decodes a member's assignment, as SyncGroup carries it.
 pub fn assignment(bytes: &Bytes) -> Result<ConsumerProtocolAssignment, Malformed> {
     decode(bytes)
 }
@@ -50,6 +54,7 @@ fn decode<M: Message>(bytes: &Bytes) -> Result<M, Malformed> {
     Ok(M::decode(&mut reader, version)?)
 }
 
+/// The version to read or write with. A version newer than this release knows is treated as the latest known one.
 fn known<M: Message>(version: i16) -> Result<i16, Malformed> {
     match version {
         ..0 => Err(Malformed::Foreign),
@@ -90,11 +95,13 @@ pub fn write_assignment(
     writer.into_bytes().map_err(|_| Malformed::Nonsense)
 }
 
+/// A member's current partitions in the form that `write_assignment` takes.
 pub fn of_held(held: &Held) -> impl Iterator<Item = (Uuid, Vec<PartitionId>)> {
     held.iter()
         .map(|(topic, held)| (*topic, held.keys().copied().collect()))
 }
 
+/// A member's target assignment in the form that `write_assignment` takes.
 pub fn of_target(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<PartitionId>)> {
     let topics = target.iter();
     topics.map(|(topic, partitions)| (*topic, partitions.iter().copied().collect()))

@@ -25,12 +25,14 @@ use std::collections::BTreeMap;
 
 /// A group with its protocol.
 pub enum Group {
+    /// A group that uses JoinGroup and SyncGroup, or one that only stores offsets.
     Classic(Box<ClassicGroup>),
     /// A consumer group of KIP-848.
     Consumer(Box<ConsumerGroup>),
 }
 
 impl Group {
+    /// Whether the group has no members. It may still have offsets.
     pub fn is_empty(&self) -> bool {
         match self {
             Group::Classic(group) => group.is_empty(),
@@ -39,7 +41,7 @@ impl Group {
     }
 }
 
-/// Timers of the group coordinator.
+/// Timers of the group coordinator. A single string is a group id; `Session` has the group id and the member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// Session timeout of a member of a classic group, or of a client that has not returned with its member id.
@@ -56,11 +58,14 @@ pub enum Timer {
     TopicsDeleted(Deletion, CompactString),
 }
 
-/// State of the group coordinator.
+/// The state machine of the group coordinator, for one partition of `__consumer_offsets`. A group id belongs to a
+/// classic group or to a consumer group, never to both.
 #[derive(Default)]
 pub struct Groups {
     pub(in crate::group) groups: BTreeMap<CompactString, Group>,
+    /// The committed offsets of all groups. They are kept apart from the groups, so they survive a change of protocol.
     pub(in crate::group) offsets: Offsets,
+    /// `false` while the log is being loaded, `true` afterwards.
     pub(in crate::group) live: bool,
 }
 
@@ -83,6 +88,7 @@ impl Groups {
         }
     }
 
+    /// Handles JoinGroup: validates the request, creates the group if necessary, and lets it answer now or later.
     fn join(&mut self, turn: &mut Turn<'_>, asker: (Ticket, &Client), request: JoinGroupRequest, fresh: Uuid) {
         let (ticket, client) = asker;
         let refuse = |error| Reply::Join(refused_join(client, &request.member_id, error));
@@ -125,6 +131,7 @@ impl Groups {
         }
     }
 
+    /// Handles SyncGroup for a group of either type.
     fn sync(&mut self, turn: &mut Turn<'_>, ticket: Ticket, client: &Client, request: &SyncGroupRequest) {
         let refuse = |error: ErrorCode| {
             Reply::Sync(SyncGroupResponse {
@@ -132,6 +139,7 @@ impl Groups {
                 ..Default::default()
             })
         };
+        // From version 5 on, the request must repeat the protocol that JoinGroup returned (KIP-559).
         if client.version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
             return turn.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
         }
@@ -152,6 +160,8 @@ impl Groups {
         }
     }
 
+    /// Handles Heartbeat for a group of either type. A consumer group gets it from members that use the classic
+    /// protocol.
     fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         if request.group_id.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
@@ -163,7 +173,8 @@ impl Groups {
         }
     }
 
-    /// A commit without a group creates one: the client only stores offsets.
+    /// Creates an empty classic group if none has this id. Clients that assign partitions themselves commit offsets
+    /// without ever joining.
     fn make_sure_of(&mut self, id: &CompactString) {
         if !self.groups.contains_key(id) {
             let group = ClassicGroup::new(id.clone(), None);
@@ -193,6 +204,7 @@ impl Machine for Groups {
 
     fn decide(&mut self, world: &World, ticket: Ticket, command: Command) -> Decision<Groups> {
         let turn = &mut Turn::new(world);
+        // `None` means that the handler replies by itself, possibly in a later turn, or that no client waits.
         let reply = match command {
             Command::Join(client, request, fresh) => {
                 self.join(turn, (ticket, &client), request, fresh);
@@ -287,6 +299,7 @@ impl Machine for Groups {
     fn apply(&mut self, record: &Record) {
         match record {
             Record::Offset(key, Some(value)) => {
+                // The first offset of an unknown group creates that group.
                 self.make_sure_of(&key.group);
                 self.offsets.put(key, value);
             }
@@ -295,8 +308,10 @@ impl Machine for Groups {
                 let group = ClassicGroup::loaded(key.group.clone(), value);
                 self.groups.insert(key.group.clone(), Group::Classic(Box::new(group)));
             }
+            // The group in memory already has this state, and more that the record does not hold.
             Record::ClassicGroup(_, Some(_)) => {}
             Record::ClassicGroup(key, None) => {
+                // After a conversion, a consumer group has this id and must stay.
                 if self.classic(&key.group).is_some() {
                     self.groups.remove(&key.group);
                 }
@@ -344,6 +359,7 @@ impl Machine for Groups {
             }
         }
         self.watch_offsets(turn);
+        // Topics may have been deleted while no coordinator was running.
         self.topics_deleted(turn, &Deletion::BeforeLoading, "");
         std::mem::take(&mut turn.decision)
     }

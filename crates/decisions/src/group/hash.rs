@@ -1,4 +1,5 @@
-//! Java's string hash. It decides which partition of `__consumer_offsets` stores a group, and in which order groups are listed.
+//! Java's string hash. It decides which partition of `__consumer_offsets` stores a group, and in which order groups are
+//! listed.
 
 /// Java's `String.hashCode`, which is computed over UTF-16 units.
 pub fn of_string(text: &str) -> i32 {
@@ -6,8 +7,10 @@ pub fn of_string(text: &str) -> i32 {
         .fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// Sort key for the order in which groups appear in Kafka's hash table. It works for every table size, because the table uses the upper bits.
+/// Sort key for the order in which groups appear in Kafka's hash table. It works for every table size, because the
+/// table uses the upper bits.
 pub fn place_in_table(text: &str) -> u64 {
+    // 2^64 divided by the golden ratio, the multiplier of Fibonacci hashing.
     const FIBONACCI: u64 = 0x9e37_79b9_7f4a_7c15;
     (i64::from(of_string(text)) as u64).wrapping_mul(FIBONACCI)
 }

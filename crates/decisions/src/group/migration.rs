@@ -14,7 +14,8 @@ use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use std::sync::Arc;
 
-/// Converts a classic group. Its members keep their last assignment. Also returns the records and timers of the conversion.
+/// Converts a classic group. Its members keep their last assignment. Also returns the records and timers of the
+/// conversion.
 pub fn upgrade(world: &World, id: &CompactString, classic: &ClassicGroup) -> Result<(ConsumerGroup, Changes), Refusal> {
     let members = classic.members().map(|member| upgraded(world, id, classic, member));
     let members: Vec<Member> = members.collect::<Result<_, Refusal>>()?;
@@ -32,6 +33,7 @@ pub fn upgrade(world: &World, id: &CompactString, classic: &ClassicGroup) -> Res
     Ok((group, changes))
 }
 
+/// Converts one member. The generation becomes its member epoch, and it goes on using the classic protocol.
 fn upgraded(
     world: &World,
     id: &CompactString,
@@ -47,6 +49,7 @@ fn upgraded(
     // The member has never had an assignment, so it has no partitions.
     if !member.assignment.is_empty() {
         let assignment = embedded::assignment(&member.assignment).map_err(malformed)?;
+        // User data is state of a client-side assignor, and would be lost in the conversion.
         if assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
             let why = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                        assignor before re-attempting the upgrade.";
@@ -58,6 +61,7 @@ fn upgraded(
     let metadata = classic.protocol().and_then(|protocol| member.metadata_of(protocol));
     let metadata = metadata.ok_or_else(surprised)?;
     let subscription = embedded::subscription(&metadata).map_err(malformed)?;
+    // The member starts out stable, with exactly the partitions that the leader had given it.
     let standing = CurrentAssignment {
         epoch: generation,
         previous_epoch: generation,
@@ -94,7 +98,8 @@ fn surprised() -> Refusal {
 }
 
 impl Groups {
-    /// Replaces the consumer group by a classic one at once. The records of a classic group are applied only when the log is loaded.
+    /// Replaces the consumer group by a classic one at once. The records of a classic group are applied only when the
+    /// log is loaded.
     pub(in crate::group) fn downgrade(
         &mut self,
         turn: &mut Turn<'_>,
@@ -110,6 +115,7 @@ impl Groups {
             let message = format!("Cannot downgrade the classic group {id}: {why}.");
             Refusal::new(ErrorCode::GroupIdNotFound, message)
         })?;
+        // One batch replaces the consumer group by the classic one, so that the log never has both or neither.
         changes.records.extend(before.tombstones_of(downgrade));
         changes.records.push(group.record());
         let written = turn.record_all(changes.records);
@@ -130,6 +136,7 @@ fn downgraded(world: &World, group: &ConsumerGroup, downgrade: &Downgrade) -> Re
     let members = members.filter_map(ClassicMember::downgraded).collect();
     let mut classic = ClassicGroup::of_members(group.id.clone(), group.epoch(), members, world.now);
     classic.set_assignments(|id, metadata| {
+        // The target of a static member that joins right now is still stored under the id that it replaces.
         let known_as = match &downgrade.joining {
             Some((joining, replaced)) if joining.id == *id => replaced,
             _ => id,

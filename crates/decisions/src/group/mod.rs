@@ -1,6 +1,10 @@
 //! The group coordinator: the groups and committed offsets in one partition of `__consumer_offsets`.
 //!
 //! Its commands and replies contain Kafka's requests and responses, split up by group.
+//!
+//! Begin with `groups.rs`, which passes each `Command` on. `classic/` has the protocol of JoinGroup and SyncGroup, in
+//! which a member computes the assignment. `consumer/` has the protocol of KIP-848, in which the coordinator does.
+//! `migration.rs` converts groups between the two, and `offsets/` keeps the committed offsets of both.
 
 mod classic;
 pub mod consumer;
@@ -56,9 +60,11 @@ pub use offsets::{answer_to_commit, answer_to_transactional_commit};
 #[derive(Clone, Debug)]
 pub struct Client {
     pub version: i16,
+    /// The `client.id` from the request header.
     pub id: CompactString,
     /// The client's address in Kafka's format, such as `/127.0.0.1`.
     pub host: CompactString,
+    /// Limits the topics that a subscription by regular expression can match.
     pub visible: VisibleTopics,
 }
 
@@ -69,6 +75,7 @@ pub struct VisibleTopics(Option<Arc<Sees>>);
 type Sees = dyn Fn(&str) -> bool + Send + Sync;
 
 impl VisibleTopics {
+    /// Only the topics for whose names `sees` returns `true`.
     pub fn of(sees: impl Fn(&str) -> bool + Send + Sync + 'static) -> VisibleTopics {
         VisibleTopics(Some(Arc::new(sees)))
     }
@@ -88,40 +95,53 @@ impl fmt::Debug for VisibleTopics {
     }
 }
 
+/// Name and id of each deleted topic.
 pub type DeletedTopics = Arc<[(CompactString, Uuid)]>;
 
-/// Names in lower case. An empty set matches everything.
+/// The group states or group types that ListGroups asks for, in lower case. An empty set matches everything.
 pub type Filter = Arc<HashSet<String>>;
 
-/// How OffsetFetch handles offsets with pending transactions.
+/// How OffsetFetch handles a partition for which an open transaction has committed an offset (KIP-447).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stability {
+    /// Returns the last committed offset and ignores the open transaction.
     Any,
     /// Such offsets are returned only after the transaction has ended.
     Required,
 }
 
-/// A request to the group coordinator.
+/// A request to the group coordinator. Each one concerns a single group, except for `List` and `TopicsDeleted`; the
+/// caller splits requests that name several groups.
 pub enum Command {
-    /// The id becomes the member id if the client has none.
+    /// JoinGroup, with a random id from which a member id is made if the client has none. The reply may have to wait
+    /// for the other members.
     Join(Client, JoinGroupRequest, Uuid),
+    /// SyncGroup. The reply may have to wait for the leader's assignment.
     Sync(Client, SyncGroupRequest),
+    /// Heartbeat of the classic protocol.
     Heartbeat(Client, HeartbeatRequest),
+    /// LeaveGroup. It can also remove members of a consumer group.
     Leave(Client, LeaveGroupRequest),
-    /// The text is the error in the member's pattern, from `consumer::fault`.
+    /// ConsumerGroupHeartbeat. If the member's regular expression is invalid, the text says why; the caller gets it
+    /// from `consumer::fault`.
     ConsumerHeartbeat(Client, ConsumerGroupHeartbeatRequest, Option<String>),
     /// Result of a background task: the topics that match the patterns of a group.
     Matched(CompactString, Matching),
     /// Result of a background task: the target assignment of a large group for this epoch.
     Assigned(CompactString, i32, Targets),
-    /// The caller keeps the request, because it also builds the response from it.
+    /// OffsetCommit. The request is shared, because the caller also builds the response from it.
     Commit(Client, Arc<OffsetCommitRequest>),
     /// Like `Commit`, but in a producer's transaction.
     CommitInTransaction(Arc<TxnOffsetCommitRequest>),
+    /// OffsetFetch for one group.
     FetchOffsets(OffsetFetchRequestGroup, Stability),
+    /// OffsetDelete: removes the offsets of single partitions and keeps the group.
     DeleteOffsets(OffsetDeleteRequest),
+    /// DescribeGroups for one group id. It describes only classic groups.
     Describe(Client, CompactString),
+    /// ConsumerGroupDescribe for one group id.
     DescribeConsumer(CompactString),
+    /// DeleteGroups for one group id.
     Delete(CompactString),
     /// Lists the groups of this coordinator with these states and types.
     List(Filter, Filter),
@@ -129,13 +149,15 @@ pub enum Command {
     TopicsDeleted(DeletedTopics),
 }
 
-/// The response to a `Command`.
+/// The response to a `Command`, in the variant with the same name. `Matched` and `Assigned` get no reply.
 pub enum Reply {
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
     Leave(LeaveGroupResponse),
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// The result for all partitions of the commit. `answer_to_commit` and `answer_to_transactional_commit` build the
+    /// responses.
     Commit(Result<(), ErrorCode>),
     FetchOffsets(OffsetFetchResponseGroup),
     DeleteOffsets(OffsetDeleteResponse),
@@ -143,5 +165,6 @@ pub enum Reply {
     DescribeConsumer(DescribedConsumerGroup),
     Delete(DeletableGroupResult),
     List(Vec<ListedGroup>),
+    /// The reply to `Command::TopicsDeleted`.
     Done,
 }

@@ -1,6 +1,7 @@
 //! The records of `__consumer_offsets`. The first two bytes of a key are the type of the record.
 //!
-//! A record without a value is a tombstone for the earlier record with the same key. Unknown types, from later releases, are ignored.
+//! A record without a value is a tombstone for the earlier record with the same key. Unknown types, from later
+//! releases, are ignored.
 
 use bytes::Bytes;
 use ottla_base::machine::Written;
@@ -26,8 +27,11 @@ use ottla_schema::offset_commit_value::OffsetCommitValue;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::writer::Writer;
 
+// Generates the enum `Record` and its codec. Each line of the list below has a variant, the types of its key and value,
+// and a function that chooses the version in which a value is written.
 macro_rules! records {
     ($($name:ident($key:ident, $value:ident) $version:expr;)*) => {
+        // One record of `__consumer_offsets`: its key, and its value or `None` for a tombstone.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Record {
             $($name($key, Option<$value>),)*
@@ -83,6 +87,7 @@ fn offset_version(value: &OffsetCommitValue) -> i16 {
     if value.expire_timestamp != -1 { 1 } else { 4 }
 }
 
+/// Decodes a value, which begins with its version in two bytes. An unknown version is an error.
 fn versioned<V: Message>(bytes: Bytes) -> Result<V, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;

@@ -6,7 +6,8 @@ use ottla_base::machine::Written;
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 
-/// Maximum length of a text from a request. Strings in records have a two-byte length, and a member id is a client id with a suffix.
+/// Maximum length of a text from a request. Strings in records have a two-byte length, and a member id is a client id
+/// with a suffix.
 pub const LONGEST_TEXT: usize = i16::MAX as usize - 64;
 
 /// Size of a batch header.
@@ -22,6 +23,7 @@ pub fn of(record: &Record, before: usize) -> usize {
     let (key, value) = match record {
         // Most records are offsets. Their size is computed without encoding them.
         Record::Offset(key, value) => {
+            // The record type and two string lengths take two bytes each, the partition index four.
             let key = 10 + key.group.len() + key.topic.len();
             (key, value.as_ref().map(of_committed))
         }
@@ -38,6 +40,8 @@ pub fn of(record: &Record, before: usize) -> usize {
     varint(body) + body
 }
 
+/// Size of an encoded offset value: in version 4 without and with the tagged topic id, or in version 1 if it has an
+/// expiry time.
 fn of_committed(value: &OffsetCommitValue) -> usize {
     let metadata = value.metadata.len();
     match (value.expire_timestamp, value.topic_id) {
@@ -47,6 +51,7 @@ fn of_committed(value: &OffsetCommitValue) -> usize {
     }
 }
 
+/// Size of a signed varint. Its zigzag encoding doubles a positive number.
 fn varint(value: usize) -> usize {
     unsigned_varint(value << 1)
 }

@@ -7,16 +7,20 @@ use std::collections::{BTreeMap, btree_map};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// Above this size, inserting a key in the middle turns the sorted list into a tree, because moving the entries behind it would take too long.
+/// Above this size, inserting a key in the middle turns the sorted list into a tree, because moving the entries behind
+/// it would take too long.
 const MANY: usize = 256;
 
-/// A sorted map that needs little memory for few entries.
+/// A sorted map that needs little memory for few entries. Its methods work like those of `BTreeMap`.
 #[derive(Clone)]
 pub struct SortedMap<K, V>(Store<K, V>);
 
+/// The two representations of a map.
 #[derive(Clone)]
 enum Store<K, V> {
+    /// A list that is sorted by key and has no key twice.
     Row(Vec<(K, V)>),
+    /// Used for large maps that change in the middle. It is boxed, so that it does not make the enum larger.
     #[expect(clippy::box_collection, reason = "no map that is small is larger for it")]
     Tree(Box<BTreeMap<K, V>>),
 }
@@ -111,6 +115,7 @@ impl<K, V> SortedMap<K, V> {
     }
 }
 
+/// Like `binary_search`: `Ok` has the position of the key, and `Err` the position at which to insert it.
 fn place<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized>(row: &[(K, V)], key: &Q) -> Result<usize, usize> {
     // Most records arrive in the order of their keys.
     match row.last() {
@@ -167,6 +172,7 @@ impl<K: Ord, V> SortedMap<K, V> {
                 self.0 = Store::Tree(Box::new(tree));
             }
             Err(place) => {
+                // `Vec` would reserve four entries at once and then double. Grow more slowly, to waste less.
                 if row.len() == row.capacity() {
                     row.reserve_exact(1 + row.len() / 2);
                 }
@@ -180,6 +186,7 @@ impl<K: Ord, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
+        // Removing from a long list would move too many entries, just like inserting.
         if let Store::Row(row) = &mut self.0
             && row.len() > MANY
         {
@@ -196,6 +203,7 @@ impl<K: Ord, V> SortedMap<K, V> {
             }
             Store::Tree(tree) => {
                 let value = tree.remove(key)?;
+                // Change back only well below `MANY`, so that a map near the limit is not converted again and again.
                 if tree.len() <= MANY / 2 {
                     self.0 = Store::Row(std::mem::take(tree).into_iter().collect());
                 }

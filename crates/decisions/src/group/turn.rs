@@ -5,10 +5,11 @@ use crate::group::{Groups, size};
 use crate::metadata::World;
 use ottla_base::types::ErrorCode;
 
-/// The state of the cluster, and the decision that is being made.
+/// A turn of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
 pub type Turn<'a> = crate::turn::Turn<'a, Groups>;
 
 impl<'a> Turn<'a> {
+    /// Begins a turn that may write one full batch to `__consumer_offsets`.
     pub fn new(world: &'a World) -> Turn<'a> {
         Turn::with_room(world, size::most(world))
     }
@@ -24,7 +25,7 @@ impl<'a> Turn<'a> {
         self.decision.records.push(record);
     }
 
-    /// Writes the record if there is still room for it.
+    /// Adds the record if there is still room for it, and returns whether there was.
     pub fn record_if_it_fits(&mut self, record: Record) -> bool {
         let left = self.room.checked_sub(size::of(&record, self.decision.records.len()));
         if let Some(left) = left {
@@ -34,7 +35,8 @@ impl<'a> Turn<'a> {
         left.is_some()
     }
 
-    /// Writes all records or none. The iterator stops at the first record that does not fit.
+    /// Adds all records or none. If they do not fit, the error is UNKNOWN_SERVER_ERROR, and the rest of the iterator is
+    /// not consumed.
     pub fn record_all(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ErrorCode> {
         let (before, room) = (self.decision.records.len(), self.room);
         if records.into_iter().all(|record| self.record_if_it_fits(record)) {

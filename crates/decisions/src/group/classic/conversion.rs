@@ -50,7 +50,8 @@ impl ClassicGroup {
         group
     }
 
-    /// Sets each member's assignment. `assignment` computes it from the member id and the member's metadata for the selected protocol.
+    /// Sets each member's assignment. `assignment` computes it from the member id and the member's metadata for the
+    /// selected protocol.
     pub fn set_assignments<E>(
         &mut self,
         assignment: impl Fn(&CompactString, &Bytes) -> Result<Bytes, E>,
@@ -62,7 +63,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Starts the timers of a group that was converted to a classic one.
+    /// Starts the sessions of a group that was just converted to a classic one, and a rebalance if it needs one.
     pub fn go_on(&mut self, turn: &mut Turn<'_>, rebalance: bool) {
         for member in self.members.values() {
             turn.set_timer(session(&self.id, &member.id), member.session_timeout_ms);

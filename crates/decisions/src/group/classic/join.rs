@@ -10,7 +10,8 @@ use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::join_group_request::JoinGroupRequest;
 use ottla_schema::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 
-/// Session timeout of a new member until its first JoinGroup response, as in Kafka. It cannot send heartbeats before that.
+/// Session timeout of a new member until its first JoinGroup response, as in Kafka. It cannot send heartbeats before
+/// that.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 /// From this version on, a new member first gets its member id and then joins again with it (KIP-394).
@@ -27,6 +28,8 @@ struct Joining {
 }
 
 impl ClassicGroup {
+    /// Handles JoinGroup. An error is answered at once; otherwise the response usually waits until the join phase ends.
+    /// `fresh` is the random part of a new member id.
     pub fn join(&mut self, turn: &mut Turn<'_>, asker: (Ticket, &Client), request: JoinGroupRequest, fresh: Uuid) {
         let (ticket, client) = asker;
         if let Err((id, error)) = self.try_join(turn, asker, &request, fresh) {
@@ -56,6 +59,7 @@ impl ClassicGroup {
                 version: client.version,
             },
             protocols: protocols_of(&request.protocols),
+            // Version 0 of JoinGroup has no rebalance timeout, so the session timeout is used.
             rebalance_timeout_ms: match client.version {
                 0 => request.session_timeout_ms,
                 _ => request.rebalance_timeout_ms,
@@ -65,6 +69,7 @@ impl ClassicGroup {
         if id.is_empty() {
             return self.join_anew(turn, client, request, joining, fresh);
         }
+        // The client returns with the member id that it was given.
         if self.pending.contains(id) {
             // Only members without an instance id get a member id first and then join with it.
             if request.group_instance_id.is_some() {
@@ -78,7 +83,8 @@ impl ClassicGroup {
         self.join_again(turn, id, joining)
     }
 
-    /// During a rebalance only the members that have rejoined count, so that a group that exceeds `group.max.size` can shrink.
+    /// During a rebalance only the members that have rejoined count, so that a group that exceeds `group.max.size` can
+    /// shrink.
     fn has_room_for(&self, turn: &Turn<'_>, id: &str) -> bool {
         let member = self.members.get(id);
         let most = most_members(turn);
@@ -95,6 +101,8 @@ impl ClassicGroup {
         }
     }
 
+    /// Whether the client has the group's protocol type and supports a protocol that all members support. An empty
+    /// group takes any.
     fn can_work_with(&self, request: &JoinGroupRequest) -> bool {
         match self.state {
             State::Empty => !request.protocol_type.is_empty() && !request.protocols.is_empty(),
@@ -105,6 +113,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Handles a join without a member id: a new member, or a static member that has restarted (KIP-345).
     fn join_anew(
         &mut self,
         turn: &mut Turn<'_>,
@@ -121,6 +130,8 @@ impl ClassicGroup {
             }
             return Ok(());
         }
+        // The client becomes a member only when it returns with this id. So a client that times out and retries does
+        // not add another member each time.
         if client.version >= FIRST_WITH_REQUIRED_ID {
             self.pending.insert(id.clone());
             turn.set_timer(session(&self.id, &id), request.session_timeout_ms);
@@ -130,6 +141,7 @@ impl ClassicGroup {
         Ok(())
     }
 
+    /// Adds a new member, which always needs a rebalance.
     fn add_member(
         &mut self,
         turn: &mut Turn<'_>,
@@ -161,6 +173,8 @@ impl ClassicGroup {
         self.rebalance_or_complete(turn);
     }
 
+    /// Handles the join of a known member. If nothing has changed, it gets the current generation again without a
+    /// rebalance.
     fn join_again(
         &mut self,
         turn: &mut Turn<'_>,
@@ -190,7 +204,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// A known member joins again with new metadata. If an older join of the same member is still waiting, it gets an error.
+    /// A known member joins again with new metadata. If an older join of the same member is still waiting, it gets an
+    /// error.
     fn update(&mut self, turn: &mut Turn<'_>, id: &CompactString, joining: Joining) {
         let Some(mut member) = self.members.remove(id) else {
             return;
@@ -205,7 +220,8 @@ impl ClassicGroup {
         self.members.insert(id.clone(), member);
     }
 
-    /// A static member rejoins without its member id. It gets a new one, and a client that still uses the old id is fenced.
+    /// A static member rejoins without its member id. It gets a new one, and a client that still uses the old id is
+    /// fenced.
     fn replace(
         &mut self,
         turn: &mut Turn<'_>,
@@ -221,6 +237,7 @@ impl ClassicGroup {
         answer_sync(turn, &mut member, ErrorCode::FencedInstanceId);
         turn.stop_timer(session(&self.id, before));
         turn.set_timer(session(&self.id, id), member.session_timeout_ms);
+        // The new member id inherits the old one's assignment, and its role if it was the leader.
         let leader_before = self.leader.clone();
         if self.is_leader(before) {
             self.leader = Some(id.clone());
@@ -250,6 +267,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Answers a static member that has taken over its predecessor's assignment without a rebalance.
     fn replaced(
         &mut self,
         turn: &mut Turn<'_>,
@@ -293,6 +311,7 @@ impl ClassicGroup {
     }
 }
 
+/// A member id as Kafka makes it: the client id or instance id, a dash, and a UUID in its usual hexadecimal form.
 fn new_id(prefix: &str, fresh: Uuid) -> CompactString {
     let bits = u128::from_be_bytes(fresh.0);
     let (a, b, c) = (bits >> 96, (bits >> 80) & 0xffff, (bits >> 64) & 0xffff);
@@ -308,6 +327,7 @@ fn present(version: i16, protocol: Option<CompactString>) -> Option<CompactStrin
     }
 }
 
+/// A JoinGroup response with an error. `id` is the member id that it tells the client.
 pub(super) fn refusal(version: i16, id: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse {
         error_code: error.code(),

@@ -10,6 +10,8 @@ use ottla_schema::leave_group_response::{LeaveGroupResponse, MemberResponse};
 /// Before this version, a request could name only one member.
 const FIRST_WITH_MEMBERS: i16 = 3;
 
+/// Handles LeaveGroup for a group of either type. Old versions report the error of their single member as the error of
+/// the request.
 pub fn leave(
     groups: &mut Groups,
     turn: &mut Turn<'_>,
@@ -59,6 +61,7 @@ pub fn leave(
 }
 
 impl ClassicGroup {
+    /// Removes these members and starts one rebalance for all of them. Returns a result for each, in the same order.
     pub fn leave(&mut self, turn: &mut Turn<'_>, members: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
         let results: Vec<Result<(), ErrorCode>> = members.iter().map(|member| self.leave_one(turn, member)).collect();
         if results.iter().any(Result::is_ok) && !self.is_empty() {
@@ -67,6 +70,7 @@ impl ClassicGroup {
         results
     }
 
+    /// Removes one member, or a client that has only been given a member id. This starts no rebalance.
     fn leave_one(&mut self, turn: &mut Turn<'_>, member: &MemberIdentity) -> Result<(), ErrorCode> {
         let (id, instance) = (&member.member_id, member.group_instance_id.as_deref());
         if id.is_empty() {

@@ -8,10 +8,11 @@ use ottla_schema::group_metadata_value::MemberMetadata;
 use ottla_schema::join_group_request::JoinGroupRequestProtocol;
 use std::collections::HashSet;
 
-/// A protocol that a member supports, in the member's order of preference.
+/// A protocol that a member supports. For a consumer it is an assignor.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Protocol {
     pub name: CompactString,
+    /// Passed on to the leader as it is. For a consumer it contains the subscription.
     pub metadata: Bytes,
 }
 
@@ -26,32 +27,41 @@ pub fn protocols_of(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
     copied.collect()
 }
 
-/// A request that waits for its response.
+/// A JoinGroup request that waits for its response, and the version in which to answer it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Waiting {
     pub ticket: Ticket,
     pub version: i16,
 }
 
-/// A member of a classic group.
+/// A member of a classic group: what it sent with its last JoinGroup, its assignment, and its requests that wait.
 #[derive(Clone, Debug)]
 pub struct Member {
     pub id: CompactString,
+    /// The `group.instance.id` of a static member (KIP-345); `None` for a dynamic member.
     pub instance: Option<CompactString>,
     pub client_id: CompactString,
     pub client_host: CompactString,
+    /// How long the member may take to join again in a rebalance. Java's consumer sends its `max.poll.interval.ms`.
     pub rebalance_timeout_ms: i32,
+    /// The member is removed if it sends no heartbeat for this long.
     pub session_timeout_ms: i32,
+    /// In the member's order of preference.
     pub protocols: Vec<Protocol>,
+    /// The member's part of the leader's assignment, as the leader encoded it. Empty if it has none.
     pub assignment: Bytes,
+    /// The member's JoinGroup request, while it waits for the join phase to end.
     pub joining: Option<Waiting>,
+    /// The member's SyncGroup request, while it waits for the leader's assignment.
     pub syncing: Option<Ticket>,
     /// The member has not received a JoinGroup response yet, so it cannot send heartbeats.
     pub is_new: bool,
 }
 
 impl Member {
+    /// Restores a member from the group's record. Of its protocols, the record has only the selected one.
     pub fn loaded(value: &MemberMetadata, protocol: &str) -> Member {
+        // Version 0 of the record has no rebalance timeout.
         let rebalance_timeout_ms = match value.rebalance_timeout {
             -1 => value.session_timeout,
             timeout => timeout,
@@ -74,6 +84,7 @@ impl Member {
         }
     }
 
+    /// The member's metadata for this protocol; empty if it does not support the protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         self.metadata_of(protocol).unwrap_or_default()
     }
@@ -84,6 +95,7 @@ impl Member {
         Some(known.metadata.clone())
     }
 
+    /// The names of the member's protocols, the preferred one first.
     pub fn names(&self) -> impl Iterator<Item = &CompactString> {
         self.protocols.iter().map(|protocol| &protocol.name)
     }
@@ -94,6 +106,7 @@ impl Member {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
+    /// The member's entry in the group's record. `protocol` is the one that the group has selected.
     pub fn record(&self, protocol: &str) -> MemberMetadata {
         MemberMetadata {
             member_id: self.id.clone(),
@@ -107,7 +120,8 @@ impl Member {
         }
     }
 
-    /// `protocol` is given only while the group is stable.
+    /// The member as DescribeGroups shows it. `protocol` is `None` unless the group is stable, and then no metadata is
+    /// shown.
     pub fn described(&self, protocol: Option<&str>) -> DescribedGroupMember {
         DescribedGroupMember {
             member_id: self.id.clone(),

@@ -1,6 +1,11 @@
 //! A group of the classic protocol. Its leader, a client, assigns the work; the coordinator only tracks the members.
 //!
 //! Such groups are not only used by consumers, but also by Kafka Connect workers and schema registries.
+//!
+//! A rebalance has two phases. First every member sends JoinGroup, and the responses are held back until all have
+//! joined or the time is over (`join.rs`, `rebalance.rs`). That begins a new generation. Then every member sends
+//! SyncGroup, and the leader's request contains the assignment for all (`sync.rs`). Members learn of the next rebalance
+//! from an error in the response to Heartbeat.
 
 mod conversion;
 mod join;
@@ -32,11 +37,13 @@ pub const CONSUMER: &str = "consumer";
 /// State of a classic group, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
+    /// The group has no members, but may have offsets.
     Empty,
     /// The group waits for its members to join the next generation.
     PreparingRebalance,
     /// All members have joined. The group waits for the leader's assignment.
     CompletingRebalance,
+    /// The leader's assignment is stored. Members get their part with SyncGroup and send heartbeats.
     Stable,
 }
 
@@ -51,23 +58,33 @@ impl State {
     }
 }
 
-/// The first rebalance of an empty group waits for `group.initial.rebalance.delay.ms`, and longer while new members arrive.
+/// The first rebalance of an empty group waits for `group.initial.rebalance.delay.ms`, and longer while new members
+/// arrive.
 #[derive(Clone, Copy, Debug)]
 struct InitialDelay {
+    /// Length of the current wait.
     delay_ms: i32,
+    /// By how much the wait may still be extended. In total it is limited by the rebalance timeout.
     remaining_ms: i32,
+    /// Whether a member has joined during the current wait, so that another wait follows.
     member_came: bool,
 }
 
-/// State of a classic group.
+/// A classic group with its members, and the requests of theirs that wait for a response.
 pub struct ClassicGroup {
     id: CompactString,
     state: State,
+    /// When the state last changed, if that is known. The offsets of an empty group expire relative to this time.
     state_since: Option<Timestamp>,
+    /// Increases with each completed join phase. Requests with another generation get ILLEGAL_GENERATION.
     generation: i32,
+    /// The kind of application, such as `consumer` or `connect`. The first member sets it, and all others must match.
     protocol_type: Option<CompactString>,
+    /// The protocol that was selected for this generation. For consumers it is the name of an assignor.
     protocol: Option<CompactString>,
+    /// Id of the member that computes the assignment.
     leader: Option<CompactString>,
+    /// By member id.
     members: SortedMap<CompactString, Box<Member>>,
     /// Instance id to member id.
     instances: SortedMap<CompactString, CompactString>,
@@ -77,12 +94,14 @@ pub struct ClassicGroup {
     unsynced: SortedSet<CompactString>,
     /// Number of members that support each protocol.
     supporters: SortedMap<CompactString, usize>,
+    /// Set only during the first rebalance of a group that was empty.
     initial: Option<InitialDelay>,
     /// Topics that the members subscribe to; `None` if unknown.
     topics: Option<SortedSet<CompactString>>,
 }
 
 impl ClassicGroup {
+    /// An empty group. `since` is `None` if the group exists only because offsets were committed for it.
     pub fn new(id: CompactString, since: Option<Timestamp>) -> ClassicGroup {
         ClassicGroup {
             id,
@@ -126,7 +145,8 @@ impl ClassicGroup {
         self.members.values().map(|member| &**member)
     }
 
-    /// Starts the sessions anew after the group was loaded from the log.
+    /// Starts the sessions anew after the group was loaded from the log. The log has no heartbeat times, so every
+    /// member gets a full session. A group that is larger than `group.max.size` allows by now starts a rebalance.
     pub fn resume(&mut self, turn: &mut Turn<'_>) {
         for member in self.members.values() {
             turn.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
@@ -136,6 +156,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Stops all timers of a group that is deleted or converted.
     pub fn stop_timers(&self, turn: &mut Turn<'_>) {
         for member in self.members.keys().chain(self.pending.iter()) {
             turn.stop_timer(session(&self.id, member));
@@ -165,6 +186,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Inserts a member and updates the lookup tables. The first member becomes the leader. This starts no rebalance.
     fn add(&mut self, member: Member) {
         if let Some(before) = self.members.remove(&member.id) {
             self.count_support(&before, false);
@@ -190,6 +212,7 @@ impl ClassicGroup {
             answer_join(turn, &mut member, "", ErrorCode::UnknownMemberId);
             answer_sync(turn, &mut member, ErrorCode::UnknownMemberId);
         }
+        // Any member can lead, so the first one takes over.
         if self.leader.as_deref() == Some(id) {
             self.leader = self.members.keys().next().cloned();
         }
@@ -198,6 +221,7 @@ impl ClassicGroup {
         turn.stop_timer(session(&self.id, id));
     }
 
+    /// Adds the member's protocols to `supporters` if `more` is set, and otherwise takes them out.
     fn count_support(&mut self, member: &Member, more: bool) {
         for name in member.names() {
             let count = self.supporters.get(name).copied().unwrap_or(0);
@@ -213,7 +237,8 @@ impl ClassicGroup {
         self.supporters.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// Chooses the protocol of the next generation. Each member votes for the first protocol in its list that all members support.
+    /// Chooses the protocol of the next generation. Each member votes for the first protocol in its list that all
+    /// members support.
     fn select_protocol(&self) -> Option<CompactString> {
         let mut votes: BTreeMap<&CompactString, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -227,15 +252,18 @@ impl ClassicGroup {
         most.map(|(name, _)| name.clone())
     }
 
+    /// How long the group waits in each phase of a rebalance: the longest rebalance timeout of any member.
     fn rebalance_timeout_ms(&self) -> i32 {
         let timeouts = self.members.values().map(|member| member.rebalance_timeout_ms);
         timeouts.max().unwrap_or(0).max(0)
     }
 
+    /// Number of members that have joined in this rebalance and wait for the response.
     fn awaiting_join(&self) -> usize {
         self.members.values().filter(|member| member.joining.is_some()).count()
     }
 
+    /// Whether every member has joined in this rebalance, and no client is still expected back with a new member id.
     fn have_all_joined(&self) -> bool {
         self.pending.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
@@ -245,11 +273,13 @@ impl ClassicGroup {
     }
 }
 
+/// The session timer of a member, or of a client that has been given a member id.
 fn session(group: &CompactString, member: &str) -> Timer {
     Timer::Session(group.clone(), member.into())
 }
 
-/// Bucket of a text in a Java `HashMap` with 16 buckets. Among protocols with equally many votes, Kafka takes the first in the order of that map.
+/// Bucket of a text in a Java `HashMap` with 16 buckets. Among protocols with equally many votes, Kafka takes the first
+/// in the order of that map.
 fn bucket(text: &str) -> u32 {
     let units = text.encode_utf16().map(u32::from);
     let hash = units.fold(0, |hash: u32, unit| hash.wrapping_mul(31).wrapping_add(unit));
@@ -259,6 +289,7 @@ fn bucket(text: &str) -> u32 {
 /// Upper limit for the size of a group, even if `group.max.size` is larger, because members are kept in memory.
 const MOST_MEMBERS: usize = 100_000;
 
+/// Maximum number of members: `group.max.size`, but never more than `MOST_MEMBERS`.
 fn most_members(turn: &Turn<'_>) -> usize {
     let allowed = usize::try_from(turn.int("group.max.size")).unwrap_or(MOST_MEMBERS);
     allowed.min(MOST_MEMBERS)
@@ -271,6 +302,7 @@ fn answer_join(turn: &mut Turn<'_>, member: &mut Member, id: &str, error: ErrorC
     }
 }
 
+/// If the member waits for a SyncGroup response, answers with this error.
 fn answer_sync(turn: &mut Turn<'_>, member: &mut Member, error: ErrorCode) {
     if let Some(ticket) = member.syncing.take() {
         let response = SyncGroupResponse {

@@ -7,10 +7,13 @@ use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 
-/// Minimum time for static members to return, so that a rebalance timeout of zero does not make the timer fire continuously.
+/// Minimum time for static members to return, so that a rebalance timeout of zero does not make the timer fire
+/// continuously.
 const SHORTEST_PATIENCE_MS: i32 = 100;
 
 impl ClassicGroup {
+    /// Called after the members have changed. Starts a rebalance, or ends the join phase of the current one if no
+    /// member is missing any more.
     pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>) {
         match self.state {
             State::PreparingRebalance => self.complete_if_all_joined(turn),
@@ -18,7 +21,9 @@ impl ClassicGroup {
         }
     }
 
+    /// Starts the join phase of a rebalance, and the timer that ends it.
     pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>) {
+        // The generation that was being completed is given up.
         if self.state == State::CompletingRebalance {
             self.take_back_assignments(turn);
         }
@@ -59,6 +64,8 @@ impl ClassicGroup {
         }
     }
 
+    /// Handles `Timer::Join`. Extends the initial delay if members are still arriving, and otherwise ends the join
+    /// phase.
     pub fn joining_ended(&mut self, turn: &mut Turn<'_>) {
         if self.state != State::PreparingRebalance {
             return;
@@ -77,6 +84,8 @@ impl ClassicGroup {
         }
     }
 
+    /// Ends the join phase: removes dynamic members that have not joined, begins the next generation, and answers the
+    /// waiting JoinGroup requests. Static members stay until their sessions time out.
     fn complete_join(&mut self, turn: &mut Turn<'_>) {
         turn.stop_timer(Timer::Join(self.id.clone()));
         let absent = self.members.values().filter(|member| member.joining.is_none());
@@ -98,6 +107,7 @@ impl ClassicGroup {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.protocol = self.select_protocol();
         self.topics = self.compute_topics();
+        // A generation with members is written later, together with the leader's assignment.
         if self.members.is_empty() {
             self.enter(turn, State::Empty);
             turn.record(self.record());
@@ -124,6 +134,8 @@ impl ClassicGroup {
         }
     }
 
+    /// Sends the new generation to all members that wait for it. Every member starts a new session and must now send
+    /// SyncGroup.
     fn answer_joins(&mut self, turn: &mut Turn<'_>) {
         let ids: Vec<CompactString> = self.members.keys().cloned().collect();
         for id in ids {
@@ -150,6 +162,7 @@ impl ClassicGroup {
             }
             return;
         }
+        // A member whose request is held back by the coordinator cannot be expected to send heartbeats.
         if self.members.get(id).is_none_or(|member| member.is_waiting()) {
             return;
         }
@@ -162,6 +175,7 @@ impl ClassicGroup {
     }
 
     /// Removes members that have joined but have not sent SyncGroup in time, because the other members wait for them.
+    /// The others then rebalance without them.
     pub fn syncing_ended(&mut self, turn: &mut Turn<'_>) {
         let under_way = matches!(self.state, State::CompletingRebalance | State::Stable);
         if !under_way || self.unsynced.is_empty() {

@@ -9,7 +9,8 @@ use ottla_schema::group_metadata_key::GroupMetadataKey;
 use ottla_schema::group_metadata_value::GroupMetadataValue;
 
 impl ClassicGroup {
-    /// Only stable and empty groups are written to the log.
+    /// The record with the group's generation and members. It has no field for the state, so it is written only for a
+    /// group that is stable or empty, or is about to become stable.
     pub fn record(&self) -> Record {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let value = GroupMetadataValue {
@@ -34,6 +35,7 @@ impl ClassicGroup {
         Record::ClassicGroup(self.key(), Some(value))
     }
 
+    /// Deletes the group's record. Its offsets have tombstones of their own.
     pub fn tombstone(&self) -> Record {
         Record::ClassicGroup(self.key(), None)
     }
@@ -42,6 +44,8 @@ impl ClassicGroup {
         GroupMetadataKey { group: self.id.clone() }
     }
 
+    /// Restores a group from its record. It is stable if it has members, and empty otherwise. `resume` starts its
+    /// timers.
     pub fn loaded(id: CompactString, value: &GroupMetadataValue) -> ClassicGroup {
         let since = (value.current_state_timestamp != NO_TIMESTAMP).then_some(value.current_state_timestamp);
         let mut group = ClassicGroup::new(id, since);

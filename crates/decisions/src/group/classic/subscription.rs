@@ -9,10 +9,14 @@ use ottla_schema::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_schema::wire::Reader;
 
 impl ClassicGroup {
+    /// Whether the members are consumers, so that their metadata can be read as subscriptions. This is about the
+    /// protocol type, not about KIP-848.
     pub fn uses_consumer_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
+    /// Whether the members' subscriptions could be read. Only then can offsets of other topics expire while the group
+    /// is stable.
     pub fn knows_topics(&self) -> bool {
         self.topics.is_some()
     }
@@ -25,6 +29,8 @@ impl ClassicGroup {
         }
     }
 
+    /// The topics that any member subscribes to. `None` if the members are no consumers, no protocol is selected, or a
+    /// subscription cannot be read.
     pub(super) fn compute_topics(&self) -> Option<SortedSet<CompactString>> {
         if !self.uses_consumer_protocol() {
             return None;

@@ -13,6 +13,8 @@ use ottla_schema::sync_group_response::SyncGroupResponse;
 use std::collections::HashMap;
 
 impl ClassicGroup {
+    /// Handles SyncGroup. The member gets its assignment at once if the group is stable, and otherwise when the leader
+    /// has sent it. If this returns an error, the caller must reply with it.
     pub fn sync(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
         let id = &request.member_id;
         self.check_member(id, request.group_instance_id.as_deref())?;
@@ -50,6 +52,7 @@ impl ClassicGroup {
     fn assign(&mut self, turn: &mut Turn<'_>, request: &SyncGroupRequest) {
         let given = request.assignments.iter();
         let given: HashMap<&CompactString, &Bytes> = given.map(|given| (&given.member_id, &given.assignment)).collect();
+        // A member that the leader has left out gets an empty assignment.
         for (id, member) in self.members.iter_mut() {
             member.assignment = given
                 .get(id)
@@ -80,6 +83,7 @@ impl ClassicGroup {
         self.prepare_rebalance(turn);
     }
 
+    /// Sends the member its assignment, if it waits for it.
     fn answer_sync_of(&mut self, turn: &mut Turn<'_>, id: &str) {
         let Some(member) = self.members.get_mut(id) else {
             return;
@@ -95,6 +99,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Renews the member's session. REBALANCE_IN_PROGRESS is how the member learns that it must join again.
     pub fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
         if request.generation_id != self.generation {
@@ -122,6 +127,7 @@ impl ClassicGroup {
         instance: Option<&str>,
         generation: i32,
     ) -> Result<(), ErrorCode> {
+        // A client that is no member, such as an admin tool, may commit only while the group is empty.
         if generation < 0 && self.is_empty() {
             return Ok(());
         }
@@ -132,6 +138,8 @@ impl ClassicGroup {
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
+        // Members may commit during the join phase, to save their progress before they give up partitions. After it,
+        // they must wait for their new assignment.
         match self.state {
             State::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             State::Stable | State::PreparingRebalance | State::Empty => {
@@ -141,7 +149,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Like `check_commit`, for offsets in a transaction. Producers before KIP-447 do not send a member id, so their commits are accepted.
+    /// Like `check_commit`, for offsets in a transaction. Producers before KIP-447 do not send a member id, so their
+    /// commits are accepted.
     pub fn check_transactional_commit(
         &self,
         member: &str,

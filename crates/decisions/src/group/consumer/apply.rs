@@ -1,6 +1,8 @@
-//! Applies records to a group, both after they are written and when the log is loaded. A group's persistent state changes nowhere else.
+//! Applies records to a group, both after they are written and when the log is loaded. A group's persistent state
+//! changes nowhere else.
 //!
-//! In a compacted log, a tombstone may appear without the record that it deletes, and an assignment before its member. `apply` must accept that.
+//! In a compacted log, a tombstone may appear without the record that it deletes, and an assignment before its member.
+//! `apply` must accept that.
 
 use crate::group::consumer::index::Index;
 use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, Partitions};
@@ -11,7 +13,8 @@ use ottla_schema::consumer_group_regular_expression_value::ConsumerGroupRegularE
 use ottla_schema::consumer_group_target_assignment_member_value::ConsumerGroupTargetAssignmentMemberValue;
 use std::sync::Arc;
 
-/// Returns the group that a record belongs to, and whether the record is a tombstone. `None` for other types of records.
+/// Returns the group that a record belongs to, and whether the record is a tombstone. `None` for other types of
+/// records.
 pub fn subject(record: &Record) -> Option<(&CompactString, bool)> {
     match record {
         Record::ConsumerGroup(key, value) => Some((&key.group_id, value.is_none())),
@@ -68,6 +71,7 @@ impl ConsumerGroup {
         }
     }
 
+    /// Stores what a member has reported about itself, and updates the index.
     fn told(&mut self, id: &CompactString, about: MemberInfo) {
         self.change_member(id, |index, member| {
             index.told(id, &member.about, &about);
@@ -75,6 +79,7 @@ impl ConsumerGroup {
         });
     }
 
+    /// Stores a member's new epoch and partitions, and updates the index.
     fn moved(&mut self, id: &CompactString, standing: CurrentAssignment) {
         self.change_member(id, |index, member| {
             index.moved(id, &member.standing, &standing);
@@ -82,6 +87,7 @@ impl ConsumerGroup {
         });
     }
 
+    /// Changes a member. An unknown one is created, because any of its records may come first in a compacted log.
     fn change_member(&mut self, id: &CompactString, change: impl FnOnce(&mut Index, &mut Member)) {
         if let Some(member) = self.members.get_mut(id) {
             return change(&mut self.index, member);
@@ -91,6 +97,7 @@ impl ConsumerGroup {
         self.members.insert(id.clone(), member);
     }
 
+    /// Removes a member with its subscriptions and partitions. Its target has a tombstone of its own.
     fn forget(&mut self, id: &CompactString) {
         if let Some(member) = self.members.remove(id) {
             self.index.told(id, &member.about, &MemberInfo::default());
@@ -100,6 +107,7 @@ impl ConsumerGroup {
         self.soft.to_join.remove(id);
     }
 
+    /// Stores the topics that match a pattern, or removes the pattern if `value` is `None`.
     fn resolved(&mut self, regex: &CompactString, value: Option<&ConsumerGroupRegularExpressionValue>) {
         let now = value.map(|value| Resolved {
             topics: Arc::new(value.topics.iter().cloned().collect()),

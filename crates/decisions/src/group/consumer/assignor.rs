@@ -17,9 +17,11 @@ pub struct Candidate {
     pub target: Arc<Partitions>,
 }
 
-/// All members, sorted by id, and the number of partitions of each subscribed topic.
+/// The input of an assignor. It has no reference to the group itself, so an assignor can run in the background.
 pub struct Group {
+    /// All members, sorted by id.
     pub members: Vec<Candidate>,
+    /// The number of partitions of each topic that any member subscribes to.
     pub topics: BTreeMap<Uuid, PartitionId>,
 }
 
@@ -41,7 +43,9 @@ impl Group {
 /// The server-side assignors. They ignore racks, as in Kafka 4.3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
+    /// Spreads all partitions evenly over the members, and moves as few as it can.
     Uniform,
+    /// Gives each member a consecutive range of the partitions of each topic.
     Range,
 }
 
@@ -65,7 +69,8 @@ impl Assignor {
         }
     }
 
-    /// Returns the target assignment of each member, in the order of the members. Each subscribed partition gets exactly one owner.
+    /// Returns the target assignment of each member, in the order of the members. Each subscribed partition gets
+    /// exactly one owner.
     pub fn assign(self, group: &Group) -> Vec<Arc<Partitions>> {
         match self {
             Assignor::Range => range::assign(group),
@@ -75,10 +80,12 @@ impl Assignor {
     }
 }
 
+/// Adds a partition to a target. A target that is still shared with the group is copied first.
 pub fn give(target: &mut Arc<Partitions>, topic: Uuid, index: PartitionId) {
     Arc::make_mut(target).change(topic, |partitions| partitions.insert(index));
 }
 
+/// Removes a partition from a target, and the topic with its last partition.
 pub fn take(target: &mut Arc<Partitions>, topic: Uuid, index: PartitionId) {
     let target = Arc::make_mut(target);
     if let Some(partitions) = target.get_mut(&topic) {

@@ -1,8 +1,8 @@
 //! Members of a consumer group that use the classic protocol.
 //!
-//! JoinGroup carries the member's subscription and current partitions, and returns the member epoch as generation. SyncGroup returns the assigned
-//! partitions, and Heartbeat tells the member when to join again. Unlike in a classic group, a member does not wait for others, and there is no
-//! leader.
+//! JoinGroup carries the member's subscription and current partitions, and returns the member epoch as generation.
+//! SyncGroup returns the assigned partitions, and Heartbeat tells the member when to join again. Unlike in a classic
+//! group, a member does not wait for others, and there is no leader.
 
 use crate::group::classic::{CONSUMER, FIRST_WITH_REQUIRED_ID};
 use crate::group::consumer::member::{Member, State, rebalance_timeout_ms};
@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub type Refused = (CompactString, ErrorCode);
 
 impl ConsumerGroup {
-    /// `fresh` becomes the member id if the member has none.
+    /// Handles JoinGroup and answers at once. `fresh` becomes the member id if the member has none.
     pub fn join(
         &mut self,
         world: &World,
@@ -45,6 +45,7 @@ impl ConsumerGroup {
         let refused = |error| (CompactString::default(), error);
         self.check_join(world, &id, request).map_err(refused)?;
         let brings_instance = request.group_instance_id.is_some();
+        // As in a classic group, a new dynamic member first gets its id and then joins again with it (KIP-394).
         if request.member_id.is_empty() && !brings_instance && client.version >= FIRST_WITH_REQUIRED_ID {
             return Err((id, ErrorCode::MemberIdRequired));
         }
@@ -53,6 +54,8 @@ impl ConsumerGroup {
             .map_err(refused)
     }
 
+    /// A classic member may join if the migration policy allows it, the group has room, and it is a consumer that
+    /// shares an assignor with all other classic members.
     fn check_join(&mut self, world: &World, id: &CompactString, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
         if self.settings(world).migration == Migration::Disabled {
             return Err(ErrorCode::InconsistentGroupProtocol);
@@ -63,8 +66,8 @@ impl ConsumerGroup {
         works.then_some(()).ok_or(ErrorCode::InconsistentGroupProtocol)
     }
 
-    /// The joining member as it is known so far, and the static member that it replaces. Any member id is accepted, because ids that were given out
-    /// are not stored.
+    /// The joining member as it is known so far, and the static member that it replaces. Any member id is accepted,
+    /// because ids that were given out are not stored.
     fn joiner(
         &self,
         id: &CompactString,
@@ -83,6 +86,8 @@ impl ConsumerGroup {
         }
     }
 
+    /// Takes the same steps as a heartbeat: stores the subscription, updates the group epoch and the target, and moves
+    /// the member towards it.
     fn let_join(
         &mut self,
         world: &World,
@@ -99,6 +104,7 @@ impl ConsumerGroup {
             fault: None,
             visible: &client.visible,
         };
+        // If this static member replaces the last member with the consumer protocol, the group becomes a classic one.
         let replaced = request.group_instance_id.as_ref();
         let replaced = replaced.and_then(|instance| self.with_instance(instance)).cloned();
         let replaced = replaced.filter(|replaced| self.downgrades_replacing(world, replaced));
@@ -110,7 +116,8 @@ impl ConsumerGroup {
         let bump = heard.subscription_changed();
         let epoch = self.update_epoch(world, &speaker, bump, &mut changes.records);
         let goal = match &replaced {
-            // A member that gets a rebalance after this request can report its partitions there, so no new target is computed now.
+            // A member that gets a rebalance after this request can report its partitions there, so no new target is
+            // computed now.
             Some(_) => (self.target_epoch >= epoch).then(|| self.last_goal(&speaker)),
             None => Some(self.update_target(world, epoch, &speaker, &mut changes)),
         };
@@ -164,6 +171,7 @@ impl ConsumerGroup {
         changes.set_timer(world, Timer::Sync(id.clone()), patience_ms);
     }
 
+    /// Handles SyncGroup: returns the member's current partitions, encoded as the leader of a classic group would.
     pub fn sync(
         &mut self,
         world: &World,
@@ -209,6 +217,8 @@ impl ConsumerGroup {
         (response.map_err(|_| ErrorCode::UnknownServerError), changes)
     }
 
+    /// Handles Heartbeat. A classic member moves towards its target only by joining again, so it gets
+    /// REBALANCE_IN_PROGRESS whenever it can take a step.
     pub fn classic_heartbeat(&mut self, world: &World, request: &HeartbeatRequest) -> (Result<(), ErrorCode>, Changes) {
         let mut changes = Changes::default();
         let instance = request.group_instance_id.as_deref();
@@ -217,6 +227,8 @@ impl ConsumerGroup {
             Err(error) => return (Err(error), changes),
         };
         changes.set_timer(world, Timer::Session(member.id.clone()), classic.session_timeout_ms);
+        // The member must join again if there is a newer target, if it has partitions to revoke, or if those that it
+        // waits for have become free.
         let joins = match member.standing.state {
             _ if member.epoch() < self.target_epoch => true,
             State::Unrevoked => true,
@@ -239,6 +251,7 @@ impl ConsumerGroup {
         (known.into_iter().map(|known| known.map(drop)).collect(), changes)
     }
 
+    /// The id of the member that a LeaveGroup entry means. A static member can be named by its instance id alone.
     fn identify(&self, member: &MemberIdentity) -> Result<CompactString, ErrorCode> {
         let id = &member.member_id;
         let Some(instance) = &member.group_instance_id else {

@@ -11,21 +11,26 @@ const KNOWS_MEMBER_EPOCHS: i16 = 9;
 pub struct Committer<'a> {
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
+    /// The member epoch, or the generation of a classic member. Negative if the client is no member.
     pub epoch: i32,
     pub is_transactional: bool,
+    /// The version of OffsetCommit. It is not looked at for transactional commits.
     pub api_version: i16,
 }
 
 /// Which partitions a client may commit offsets for.
 #[derive(Debug)]
 pub enum Permit<'a> {
+    /// The client has the current epoch, or is allowed to commit without being a member.
     Everything,
-    /// The member has not received its new epoch yet. It may commit for partitions that it has had since the epoch that it knows.
+    /// The member has not received its new epoch yet. It may commit for partitions that it has had since the epoch that
+    /// it knows.
     Since(i32, &'a Member),
 }
 
 impl Permit<'_> {
-    /// Checks one partition. If it is refused, the whole commit is refused.
+    /// Checks one partition. If it is refused, the whole commit is refused. `topic` is only for the error message; the
+    /// assignment is looked up by `topic_id`.
     pub fn check(&self, topic: &str, topic_id: Uuid, index: PartitionId) -> Result<(), Refusal> {
         let Permit::Since(epoch, member) = self else {
             return Ok(());
@@ -52,12 +57,14 @@ impl Permit<'_> {
 }
 
 impl ConsumerGroup {
+    /// Checks who commits. The caller must then check each partition with the returned permit.
     pub fn may_commit(&self, committer: &Committer<'_>) -> Result<Permit<'_>, Refusal> {
         let epoch = committer.epoch;
         // An admin tool, or a consumer that assigns partitions manually.
         if epoch < 0 && self.is_empty() {
             return Ok(Permit::Everything);
         }
+        // Producers from before KIP-447 do not say which consumer they commit for.
         let says_nothing = epoch == -1 && committer.member_id.is_empty() && committer.instance_id.is_none();
         if committer.is_transactional && says_nothing {
             return Ok(Permit::Everything);
@@ -110,6 +117,7 @@ impl ConsumerGroup {
     }
 }
 
+/// The error for a wrong epoch, in the terms of the member's protocol.
 fn stale(member: &Member, message: String) -> Refusal {
     let error = if member.is_classic() {
         ErrorCode::IllegalGeneration

@@ -19,6 +19,7 @@ pub enum GroupState {
     Assigning,
     /// Some members have not reached their target assignment yet.
     Reconciling,
+    /// Every member has its target assignment.
     Stable,
     Dead,
 }
@@ -36,6 +37,7 @@ impl GroupState {
 }
 
 impl ConsumerGroup {
+    /// The state is not stored. It follows from the epochs of the group, the target and the members.
     pub fn state(&self) -> GroupState {
         if self.is_empty() {
             GroupState::Empty
@@ -48,6 +50,7 @@ impl ConsumerGroup {
         }
     }
 
+    /// Describes the group and its members. It takes `&mut self` only to refresh the cached settings.
     pub fn describe(&mut self, world: &World) -> DescribedGroup {
         let asked = self.index.assignors.clone();
         let assignor = self.most_asked(world, &asked);
@@ -67,6 +70,7 @@ impl ConsumerGroup {
         }
     }
 
+    /// The group's row in a ListGroups response.
     pub fn list(&self) -> ListedGroup {
         ListedGroup {
             group_id: self.id.clone(),
@@ -89,6 +93,7 @@ impl ConsumerGroup {
             subscribed_topic_regex: about.regex.clone(),
             assignment: responsible_for(image, &member.standing.assigned, &member.standing.revoking),
             target_assignment: told(image, &self.target(&member.id)),
+            // In the response, 0 stands for the classic protocol and 1 for the consumer protocol.
             member_type: i8::from(!member.is_classic()),
         }
     }

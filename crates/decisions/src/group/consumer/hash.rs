@@ -15,13 +15,18 @@ const MAGIC: u8 = 0;
 /// Hashes of topics that have not changed since they were computed.
 #[derive(Debug, Default)]
 pub struct TopicHashes {
+    /// Offset of the image for which `racks` was last checked.
     at: Option<Offset>,
+    /// The rack of each broker that has one, as the cached hashes assume it.
     racks: Box<[(NodeId, CompactString)]>,
+    /// By topic name: the topic that was hashed, and its hash. A changed topic is a new `Arc`, so comparing pointers is
+    /// enough.
     known: SortedMap<CompactString, (Arc<Topic>, u64)>,
 }
 
 impl TopicHashes {
-    /// Hash of all named topics that exist. The names must be sorted and unique.
+    /// Hash of all named topics that exist. The names must be sorted and unique. The result is 0 if none of them
+    /// exists. It is stored in the group's record, so it must be the same after a restart.
     pub fn group_hash<'a>(&mut self, image: &Image, names: impl Iterator<Item = &'a CompactString>) -> i64 {
         self.notice_racks(image);
         let mut bytes = Vec::new();
@@ -69,6 +74,8 @@ impl TopicHashes {
     }
 }
 
+/// Hashes the topic's id, name and partition count, and the racks of each partition's replicas. Leaders and ISRs are
+/// left out, so an election causes no rebalance.
 fn topic_hash(image: &Image, topic: &Topic) -> u64 {
     let mut bytes = vec![MAGIC];
     let (most, least) = topic.id.0.split_at(8);

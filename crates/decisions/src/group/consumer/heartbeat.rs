@@ -1,4 +1,13 @@
 //! ConsumerGroupHeartbeat: a member joins, stays, changes its subscription, reports revoked partitions, or leaves.
+//!
+//! A member that joins or stays goes through four steps, which `stay` calls in this order:
+//! - `hear` stores what the member reports about itself.
+//! - `update_epoch` increases the group epoch if a new assignment is needed.
+//! - `update_target` computes that assignment if it is due.
+//! - `reconcile` moves the member towards its part of it.
+//!
+//! The steps only collect records, which are applied afterwards. So each step gets the member's new data as a
+//! `Speaker`, because the group does not have it yet.
 
 use crate::group::Client;
 use crate::group::consumer::assignor::Assignor;
@@ -20,8 +29,9 @@ use std::sync::Arc;
 /// From this version on, clients choose their own member ids (KIP-1082).
 const CLIENT_CHOOSES_ID: i16 = 1;
 
-/// What a heartbeat has changed in the member's subscription.
+/// How a heartbeat has changed the member's subscription.
 pub struct Heard {
+    /// Whether the list of subscribed topic names has changed.
     pub renamed: bool,
     pub regex: RegexChange,
 }
@@ -59,6 +69,7 @@ impl ConsumerGroup {
         check(request, client.version, &self.settings(world).assignors)
     }
 
+    /// Handles the heartbeat of a member that joins or stays in the group.
     fn stay(
         &mut self,
         world: &World,
@@ -77,6 +88,7 @@ impl ConsumerGroup {
         };
         let mut changes = Changes::default();
         let heard = self.hear(world, &speaker, &mut changes)?;
+        // A pattern whose topics are not known yet increases the epoch later, when it has been matched.
         let bump = heard.renamed || heard.regex == RegexChange::Known;
         let epoch = self.update_epoch(world, &speaker, bump, &mut changes.records);
         let goal = self.update_target(world, epoch, &speaker, &mut changes);
@@ -128,6 +140,7 @@ impl ConsumerGroup {
         if !subscription_changed && member.reached(goal.epoch) {
             return Ok(member.standing.clone());
         }
+        // Partitions of the static member that is being replaced are not taken: they pass to this member.
         let own = |owner: &CompactString| *owner == member.id || Some(owner) == *replaces;
         let step = Step {
             target_epoch: goal.epoch,
@@ -156,6 +169,8 @@ impl ConsumerGroup {
             check_epoch(&member.standing, request)?;
             return Ok((member.clone(), None));
         }
+        // The previous member must have left before another one can take its instance id. Classic members are exempt,
+        // because a static one stops without telling the coordinator.
         if let Some(known) = self.with_instance(instance)
             && known.epoch() != LEAVE_FOR_NOW
             && !known.is_classic()
@@ -169,7 +184,8 @@ impl ConsumerGroup {
         Ok(self.newcomer(id, instance))
     }
 
-    /// Returns the member that joins with an instance id, and the id of the previous member with that instance id, which it replaces.
+    /// Returns the member that joins with an instance id, and the id of the previous member with that instance id,
+    /// which it replaces.
     pub(super) fn newcomer(&self, id: &CompactString, instance: &str) -> (Member, Option<CompactString>) {
         let Some(known) = self.with_instance(instance) else {
             let known = self.members.get(id).cloned();
@@ -188,10 +204,13 @@ impl ConsumerGroup {
         (member, Some(known.id.clone()))
     }
 
+    /// The static member that has this instance id now.
     pub(super) fn with_instance(&self, instance: &str) -> Option<&Member> {
         self.members.get(self.index.instances.get(instance)?)
     }
 
+    /// The static member with this instance id. If it has another member id by now, the caller was replaced and gets
+    /// FENCED_INSTANCE_ID.
     pub(super) fn static_member(&self, instance: &str, id: &str) -> Result<&Member, Refusal> {
         let member = self.with_instance(instance).ok_or_else(|| {
             let message = format!("Instance id {instance} is unknown.");
@@ -212,6 +231,7 @@ impl ConsumerGroup {
         Refusal::new(ErrorCode::UnknownMemberId, message)
     }
 
+    /// Refuses a new member if the group has reached `group.consumer.max.size`.
     pub(super) fn refuse_if_full(&mut self, world: &World, id: &CompactString) -> Result<(), Refusal> {
         let most = self.settings(world).max_size;
         if self.members.len() < most || self.members.contains_key(id) {
@@ -221,6 +241,7 @@ impl ConsumerGroup {
         Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
+    /// The records that move a static member's metadata, target and partitions from its old member id to the new one.
     fn replace(&self, old: &CompactString, new: &Member, records: &mut Vec<Record>) {
         records.extend(self.member_tombstones(old));
         records.push(self.member_record(&new.id, Some(&new.about)));
@@ -228,7 +249,8 @@ impl ConsumerGroup {
         records.push(self.current_record(&new.id, Some(&new.standing)));
     }
 
-    /// Returns the group epoch. It increases if the member's subscription or the metadata of the subscribed topics has changed.
+    /// Returns the group epoch. It increases if the member's subscription or the metadata of the subscribed topics has
+    /// changed.
     pub(super) fn update_epoch(
         &mut self,
         world: &World,
@@ -236,6 +258,7 @@ impl ConsumerGroup {
         bump: bool,
         records: &mut Vec<Record>,
     ) -> i32 {
+        // Most heartbeats end here: neither the subscription nor the cluster's metadata has changed.
         if !bump && self.soft.checked == Some(world.image.offset) {
             return self.epoch;
         }
@@ -257,6 +280,7 @@ impl ConsumerGroup {
         epoch
     }
 
+    /// Starts the rebalance timeout when a member is asked to revoke partitions, and stops it when it has done so.
     fn watch_revocation(
         &self,
         world: &World,
@@ -329,6 +353,7 @@ fn check_epoch(standing: &CurrentAssignment, request: &ConsumerGroupHeartbeatReq
     Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
 }
 
+/// Whether all partitions that the member reports as owned are assigned to it.
 fn is_within(owned: &[TopicPartitions], assigned: &Held) -> bool {
     owned.iter().all(|topic| {
         let held = assigned.get(&topic.topic_id);
@@ -336,6 +361,7 @@ fn is_within(owned: &[TopicPartitions], assigned: &Held) -> bool {
     })
 }
 
+/// Validates the fields of a request. The error messages have Kafka's wording.
 fn check(request: &ConsumerGroupHeartbeatRequest, version: i16, assignors: &[Assignor]) -> Result<(), Refusal> {
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim_matches(|letter| letter <= ' ').is_empty();

@@ -13,16 +13,21 @@ pub struct Index {
     pub topics: SortedMap<CompactString, usize>,
     /// Number of members that use each pattern.
     pub regexes: SortedMap<CompactString, usize>,
+    /// Number of members that ask for each server-side assignor.
     pub assignors: SortedMap<CompactString, usize>,
-    /// Number of members that use the classic protocol. `protocols` counts how many of them support each client-side assignor.
+    /// Number of members that use the classic protocol. `protocols` counts how many of them support each client-side
+    /// assignor.
     pub classic: usize,
     pub protocols: SortedMap<CompactString, usize>,
     /// Member ids by instance id.
     pub instances: SortedMap<CompactString, CompactString>,
+    /// For each topic and partition, the member that has it or still has to revoke it.
     owners: SortedMap<Uuid, SortedMap<PartitionId, CompactString>>,
 }
 
 impl Index {
+    /// Updates the counters when a member's metadata changes. For a member that joins or leaves, the missing side is
+    /// the default value.
     pub fn told(&mut self, member: &CompactString, before: &MemberInfo, now: &MemberInfo) {
         for topic in &before.topics {
             decrease(&mut self.topics, topic);
@@ -62,11 +67,13 @@ impl Index {
         }
     }
 
+    /// Updates the owners when a member's partitions change.
     pub fn moved(&mut self, member: &CompactString, before: &CurrentAssignment, now: &CurrentAssignment) {
         let stays = |(topic, partition): &(Uuid, PartitionId)| now.held_since(*topic, *partition).is_some();
         for (topic, partition) in before.all_held().filter(|held| !stays(held)) {
             if let Some(owners) = self.owners.get_mut(&topic)
-                // A compacted log may contain the new owner's record before the record with which the old owner gave up the partition.
+                // A compacted log may contain the new owner's record before the record with which the old owner gave up
+                // the partition.
                 && owners.get(&partition) == Some(member)
             {
                 owners.remove(&partition);
@@ -83,6 +90,7 @@ impl Index {
         }
     }
 
+    /// Updates the topic counters when the matches of a pattern change.
     pub fn resolved(&mut self, before: Option<&BTreeSet<CompactString>>, now: Option<&BTreeSet<CompactString>>) {
         before
             .into_iter()
@@ -93,10 +101,12 @@ impl Index {
             .for_each(|topic| increase(&mut self.topics, topic));
     }
 
+    /// The member that has this partition. No other member can get it before this one has revoked it.
     pub fn owner(&self, topic: Uuid, partition: PartitionId) -> Option<&CompactString> {
         self.owners.get(&topic)?.get(&partition)
     }
 
+    /// Number of members that subscribe with this pattern.
     pub fn members_with(&self, regex: &str) -> usize {
         self.regexes.get(regex).copied().unwrap_or(0)
     }
@@ -106,6 +116,7 @@ pub fn increase(counts: &mut SortedMap<CompactString, usize>, name: &CompactStri
     counts.change(name.clone(), |count| *count += 1);
 }
 
+/// Counts the name once less, and removes it at zero. So the keys are exactly the names in use.
 pub fn decrease(counts: &mut SortedMap<CompactString, usize>, name: &CompactString) {
     match counts.get_mut(name) {
         Some(count) if *count > 1 => *count -= 1,

@@ -12,6 +12,8 @@ use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatRespo
 use std::collections::{BTreeMap, BTreeSet};
 
 impl ConsumerGroup {
+    /// Handles a heartbeat with a negative epoch: the member leaves for good, or a static member leaves until it
+    /// restarts.
     pub(super) fn leave(&mut self, world: &World, request: &ConsumerGroupHeartbeatRequest) -> Result<Outcome, Refusal> {
         let id = &request.member_id;
         let member = match &request.instance_id {
@@ -40,6 +42,8 @@ impl ConsumerGroup {
         match timer {
             Timer::Session(id) | Timer::Join(id) | Timer::Sync(id) => self.fence(world, id),
             Timer::Rebalance(id) => {
+                // A member that has revoked its partitions has moved to a new epoch. If its epoch is still the same, it
+                // is stuck.
                 let since = self.soft.revoking_since.remove(id);
                 let still = self.members.get(id).map(|member| member.epoch());
                 if since.is_some() && since == still {
@@ -56,7 +60,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Removes a member from the group and increases the group epoch.
+    /// Removes a member from the group and increases the group epoch. The remaining members get its partitions with the
+    /// next target assignment.
     pub fn fence(&mut self, world: &World, id: &CompactString) -> Changes {
         self.fence_all(world, std::slice::from_ref(id))
     }
@@ -136,6 +141,7 @@ impl ConsumerGroup {
     }
 }
 
+/// The entries that stop all four timers of a member.
 fn stopped(member: &CompactString) -> [(Timer, Option<Uptime>); 4] {
     [Timer::Session, Timer::Rebalance, Timer::Join, Timer::Sync].map(|timer| (timer(member.clone()), None))
 }

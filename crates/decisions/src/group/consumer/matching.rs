@@ -1,6 +1,7 @@
 //! Matches a group's patterns against the names of all topics. This may take long, so it runs as a background task.
 //!
-//! Each step matches one pattern, so that several groups can take turns. The results are written in pieces that fit into a batch.
+//! Each step matches one pattern, so that several groups can take turns. The results are written in pieces that fit
+//! into a batch.
 
 use crate::group::VisibleTopics;
 use crate::group::consumer::regex::Pattern;
@@ -14,9 +15,12 @@ pub type Meaning = (CompactString, BTreeSet<CompactString>);
 
 /// State of the background task for one group.
 pub struct Matching {
+    /// The image when the task began. All patterns are matched against it.
     pub image: Arc<Image>,
+    /// Patterns that are still to be matched.
     patterns: Vec<CompactString>,
     visible: VisibleTopics,
+    /// Results that are still to be written.
     found: Vec<Meaning>,
     /// Whether the matches of any pattern have changed.
     pub changed: bool,
@@ -33,6 +37,7 @@ impl Matching {
         }
     }
 
+    /// Matches one more pattern. This is the step that runs in the background.
     pub fn go_on(mut self) -> Matching {
         if let Some(pattern) = self.patterns.pop() {
             let topics = matching(&self.image, &pattern, &self.visible);
@@ -65,8 +70,10 @@ const AROUND_NAME: usize = 3;
 /// Bytes that a record needs besides the pattern and the topic names. Most of it is for the group id.
 const AROUND_RECORD: usize = 256;
 
+/// The names of the visible topics that match the pattern.
 fn matching(image: &Image, regex: &str, visible: &VisibleTopics) -> BTreeSet<CompactString> {
-    // The pattern was checked when a member sent it. But the log may come from another implementation that accepts more.
+    // The pattern was checked when a member sent it. But the log may come from another implementation that accepts
+    // more.
     let Ok(pattern) = Pattern::compile(regex) else {
         return BTreeSet::new();
     };

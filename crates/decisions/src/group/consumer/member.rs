@@ -29,7 +29,7 @@ pub type Partitions = SortedMap<Uuid, SortedSet<PartitionId>>;
 /// Partitions by topic, each with the epoch at which the member got it.
 pub type Held = SortedMap<Uuid, SortedMap<PartitionId, i32>>;
 
-/// A member of the group.
+/// A member of a consumer group. Its two parts are stored in separate records, and are shared so that a clone is cheap.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     pub id: CompactString,
@@ -40,13 +40,18 @@ pub struct Member {
 /// Data that a member has reported: the value of its metadata record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberInfo {
+    /// The `group.instance.id` of a static member; `None` for a dynamic member.
     pub instance_id: Option<CompactString>,
     pub rack_id: Option<CompactString>,
     pub client_id: CompactString,
     pub client_host: CompactString,
+    /// The topics that the member subscribes to by name.
     pub topics: SortedSet<CompactString>,
+    /// The pattern as the record has it, where an empty one means none. `regex()` hides that difference.
     pub regex: Option<CompactString>,
+    /// How long the member may take to revoke partitions; -1 until it has said so.
     pub rebalance_timeout_ms: i32,
+    /// The assignor that the member asks for; `None` if it has no preference.
     pub server_assignor: Option<CompactString>,
     /// Set only for members that use the classic protocol.
     pub classic: Option<ClassicMemberMetadata>,
@@ -55,9 +60,12 @@ pub struct MemberInfo {
 /// The member's epochs and partitions: the value of its current assignment record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CurrentAssignment {
+    /// The member epoch: that of the last target assignment for which the member has revoked everything it had to.
     pub epoch: i32,
+    /// The epoch before the last step. A member that has missed a response may still send it.
     pub previous_epoch: i32,
     pub state: State,
+    /// Partitions that the member may read.
     pub assigned: Held,
     /// Partitions that the member must revoke before it moves to the next epoch.
     pub revoking: Held,
@@ -66,6 +74,7 @@ pub struct CurrentAssignment {
 /// State of a member during a rebalance, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
+    /// The member has all partitions of its target at its epoch.
     Stable,
     /// The member still has to revoke partitions.
     Unrevoked,
@@ -92,6 +101,7 @@ impl Member {
         self.about.classic.is_some()
     }
 
+    /// Whether the member has completely reached its target of this epoch.
     pub fn reached(&self, epoch: i32) -> bool {
         self.standing.state == State::Stable && self.standing.epoch == epoch
     }
@@ -119,12 +129,13 @@ impl MemberInfo {
         self.regex.as_ref().filter(|regex| !regex.is_empty())
     }
 
-    /// Fields that a heartbeat leaves out keep their values.
+    /// The member's metadata after this heartbeat. Fields that the heartbeat leaves out keep their values.
     pub fn updated(
         self: &Arc<MemberInfo>,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Arc<MemberInfo> {
+        // Most heartbeats leave out everything. They get the same `Arc` back, which makes later comparisons cheap.
         let silent = request.instance_id.is_none()
             && request.rack_id.is_none()
             && request.rebalance_timeout_ms == -1
@@ -184,7 +195,8 @@ impl MemberInfo {
     }
 
     pub fn from_record(value: &ConsumerGroupMemberMetadataValue) -> MemberInfo {
-        // A classic member always supports at least one protocol. An empty list therefore means that the field is missing.
+        // A classic member always supports at least one protocol. An empty list therefore means that the field is
+        // missing.
         let classic = value.classic_member_metadata.as_ref();
         let classic = classic.filter(|classic| !classic.supported_protocols.is_empty());
         MemberInfo {
@@ -268,7 +280,8 @@ impl CurrentAssignment {
         }
     }
 
-    /// A static member that has left temporarily. The next member with its instance id gets its partitions.
+    /// A static member that has left temporarily. The next member with its instance id gets its partitions. Their
+    /// epochs are set to 0, because that member starts again from epoch 0 and must be able to commit for them.
     pub fn away(&self) -> CurrentAssignment {
         let zeroed = |partitions: &SortedMap<PartitionId, i32>| partitions.keys().map(|index| (*index, 0)).collect();
         CurrentAssignment {
@@ -315,6 +328,7 @@ impl CurrentAssignment {
     }
 }
 
+/// Reads partitions from a record. If a topic does not have one epoch per partition, all its partitions get `epoch`.
 fn read_held(topics: &[current::TopicPartitions], epoch: i32) -> Held {
     let mut held = Held::new();
     for topic in topics {
@@ -340,6 +354,7 @@ fn write_held(held: &Held) -> Vec<current::TopicPartitions> {
 }
 
 impl State {
+    /// The number that stands for this state in the current assignment record.
     pub fn code(self) -> i8 {
         match self {
             State::Stable => 0,

@@ -13,9 +13,11 @@ use std::collections::BTreeSet;
 /// How a consumer group becomes a classic group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Downgrade {
+    /// Members that are not taken over into the classic group.
     pub leaving: BTreeSet<CompactString>,
     /// The static member that joins, and the id of the member that it replaces.
     pub joining: Option<(Member, CompactString)>,
+    /// Whether the classic group must rebalance at once, because the target assignment is out of date.
     pub rebalance: bool,
 }
 
@@ -60,6 +62,7 @@ impl ConsumerGroup {
         Err(Refusal::cannot_upgrade(&self.id, why))
     }
 
+    /// Whether the group becomes a classic group when these members leave. All of them must be members.
     pub(super) fn downgrades_without(&mut self, world: &World, leaving: &BTreeSet<CompactString>) -> bool {
         let known = leaving.iter().filter_map(|id| self.members.get(id));
         let classic = known.filter(|member| member.is_classic()).count();
@@ -67,11 +70,13 @@ impl ConsumerGroup {
         self.index.classic - classic == staying && staying > 0 && self.may_downgrade(world, staying)
     }
 
+    /// Whether the group becomes a classic group when a classic static member replaces this one.
     pub(super) fn downgrades_replacing(&mut self, world: &World, replaced: &Member) -> bool {
         let members = self.members.len();
         !replaced.is_classic() && self.index.classic + 1 == members && self.may_downgrade(world, members)
     }
 
+    /// Whether the migration policy allows a downgrade, and this many members fit into a classic group.
     fn may_downgrade(&mut self, world: &World, members: usize) -> bool {
         let most = world.config.values().int("group.max.size");
         self.settings(world).migration.downgrades() && usize::try_from(most).is_ok_and(|most| members <= most)

@@ -1,12 +1,16 @@
 //! One consumer group (KIP-848), as a state machine without I/O.
 //!
-//! A heartbeat tells the subscription of a member, and its response the partitions that the member may read. A changed subscription increases the
-//! group epoch, a new group epoch leads to a new target assignment, and each member reaches its target in steps. A partition is assigned only after
-//! its last owner has revoked it.
+//! A heartbeat tells the subscription of a member, and its response the partitions that the member may read. A changed
+//! subscription increases the group epoch, a new group epoch leads to a new target assignment, and each member reaches
+//! its target in steps. A partition is assigned only after its last owner has revoked it.
 //!
 //! Members that use the classic protocol can be in the same group. For them, JoinGroup does what a full heartbeat does.
 //!
-//! The state that survives a restart changes only in `apply`, which accepts records in any order that a compacted log can have.
+//! The state that survives a restart changes only in `apply`, which accepts records in any order that a compacted log
+//! can have.
+//!
+//! Begin with `heartbeat.rs`. It calls `target.rs` for the target assignment, and `reconcile.rs` for the next step of
+//! one member.
 
 mod apply;
 pub mod assignor;
@@ -54,7 +58,7 @@ use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatRespo
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An error response to a member.
+/// An error response to a member. The message is sent to the client and follows Kafka's wording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub error: ErrorCode,
@@ -94,6 +98,7 @@ pub enum Timer {
 }
 
 /// Changes of state that is not in the log. They are made only if the records of the same command will be written.
+/// `ConsumerGroup::decided` makes them.
 #[derive(Debug, PartialEq)]
 pub enum Note {
     /// The metadata hash is up to date with the topics in the image at this offset.
@@ -104,11 +109,13 @@ pub enum Note {
     ToJoin(CompactString, bool),
 }
 
-/// The result of a command: records to append as one batch and then to apply, and timers as in `machine::Decision`.
+/// The result of a command: records to append as one batch and then to apply, and timers as in `machine::Decision`. The
+/// group itself does not write anything; `consumer_dispatch.rs` adds these changes to the turn.
 #[derive(Debug, Default, PartialEq)]
 pub struct Changes {
     pub records: Vec<Record>,
     pub timers: Vec<(Timer, Option<Uptime>)>,
+    /// Changes of state that is not in the log.
     pub notes: Vec<Note>,
     /// Patterns that a background task should match against the topic names.
     pub patterns: Vec<CompactString>,
@@ -119,6 +126,7 @@ pub struct Changes {
 }
 
 impl Changes {
+    /// Sets a timer to expire `after_ms` from now, replacing an earlier time.
     pub fn set_timer(&mut self, world: &World, timer: Timer, after_ms: i32) {
         let due = world.uptime + i64::from(after_ms.max(0));
         self.timers.push((timer, Some(due)));
@@ -136,29 +144,39 @@ pub struct Outcome {
 #[derive(Clone, Debug, PartialEq)]
 struct Resolved {
     topics: Arc<BTreeSet<CompactString>>,
+    /// Offset of the metadata image against which the pattern was matched.
     version: Offset,
+    /// When the result was stored. The next round of matching is timed from it.
     timestamp: Timestamp,
 }
 
 /// Epoch of a group without records. The first member increases it.
 const FIRST_EPOCH: i32 = 1;
 
-/// State of a consumer group.
+/// A consumer group: its members, their target assignment, and how far each member has come towards it.
 #[derive(Debug)]
 pub struct ConsumerGroup {
     pub id: CompactString,
+    /// The group epoch. It increases when members, subscriptions or subscribed topics change in a way that needs a new
+    /// assignment.
     epoch: i32,
+    /// Hash of the subscribed topics' metadata at the group epoch; see `hash.rs`.
     metadata_hash: i64,
     /// Whether the log contains a record with the group epoch.
     is_written: bool,
     /// Kafka before 4.1 wrote a record with partition metadata. If there is one, it gets a tombstone.
     has_partition_record: bool,
+    /// By member id.
     members: SortedMap<CompactString, Member>,
+    /// The target assignment, by member id.
     targets: SortedMap<CompactString, Arc<Partitions>>,
+    /// The group epoch for which `targets` was computed. While it is below `epoch`, a new assignment is due.
     target_epoch: i32,
     /// When the target assignment was computed; 0 if unknown.
     target_timestamp: Timestamp,
+    /// The matching topics of each pattern that members subscribe to.
     resolved: BTreeMap<CompactString, Resolved>,
+    /// Counters and lookup tables over `members` and `resolved`. They are rebuilt as the records are applied.
     index: Index,
     soft: Soft,
 }
@@ -166,7 +184,9 @@ pub struct ConsumerGroup {
 /// State that is not written to the log. After a restart it is empty.
 #[derive(Debug, Default)]
 struct Soft {
+    /// Cached configuration; read it through `ConsumerGroup::settings`.
     settings: Option<Settings>,
+    /// Cached hashes of the subscribed topics.
     hashes: TopicHashes,
     /// Offset of the image for which the metadata hash was last checked.
     checked: Option<Offset>,
@@ -174,9 +194,11 @@ struct Soft {
     revoking_since: SortedMap<CompactString, i32>,
     /// Classic members that were told to join again.
     to_join: SortedSet<CompactString>,
+    /// Whether the patterns are being matched in the background. Only one such task runs per group.
     is_resolving: bool,
     /// The topics that the member that started the matching may see. Patterns match no other topics.
     visible: Option<VisibleTopics>,
+    /// Whether a target assignment is being computed in the background.
     is_assigning: bool,
     /// When the result of matching could not be written the last time.
     in_vain_at: Option<Timestamp>,
@@ -228,6 +250,8 @@ impl ConsumerGroup {
         self.members.get(id)
     }
 
+    /// Whether any member subscribes to the topic, by name or by a pattern that has matched it. The offsets of such a
+    /// topic neither expire nor can be deleted.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         self.index.topics.contains_key(topic)
     }
@@ -244,6 +268,7 @@ impl ConsumerGroup {
         let mut timers = Vec::with_capacity(self.members.len());
         for member in self.members.values() {
             timers.push((Timer::Session(member.id.clone()), Some(world.uptime + session)));
+            // The log does not say since when the member is revoking, so it gets a full rebalance timeout again.
             if member.standing.state == State::Unrevoked {
                 let due = world.uptime + i64::from(member.about.rebalance_timeout_ms.max(0));
                 self.soft.revoking_since.insert(member.id.clone(), member.epoch());
@@ -274,6 +299,7 @@ impl ConsumerGroup {
         self.soft.is_assigning = false;
     }
 
+    /// The group's configuration, read again if it has changed since the last call.
     fn settings(&mut self, world: &World) -> &Settings {
         let current = self
             .soft
@@ -289,6 +315,7 @@ impl ConsumerGroup {
         self.epoch
     }
 
+    /// The member's part of the target assignment; empty if it has none yet.
     pub fn target(&self, member: &str) -> Arc<Partitions> {
         self.targets.get(member).cloned().unwrap_or_default()
     }

@@ -1,4 +1,5 @@
-//! The assignor `range`. It divides the partitions of each topic into consecutive ranges, one for each subscribed member.
+//! The assignor `range`. It divides the partitions of each topic into consecutive ranges, one for each subscribed
+//! member.
 //!
 //! Static members come first, sorted by instance id. So topics with equally many partitions are divided in the same
 //! way, and a member gets the same partition numbers of each topic.
@@ -11,13 +12,17 @@ use std::sync::Arc;
 
 /// How the partitions of one topic are divided.
 struct Cut {
+    /// Number of partitions of the topic.
     count: PartitionId,
+    /// Number of members that subscribe to it.
     members: PartitionId,
+    /// The first partition that has no owner yet.
     next: PartitionId,
-    /// This many members, the first ones, get one partition more than the others.
+    /// Number of members that have got their range so far.
     served: PartitionId,
 }
 
+/// Returns the target of each member, in the order of `group.members`. Earlier targets have no influence on the result.
 pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     let mut cuts: BTreeMap<Uuid, Cut> = BTreeMap::new();
     for topic in group.members.iter().flat_map(|member| member.topics.iter()) {
@@ -53,6 +58,8 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
 }
 
 impl Cut {
+    /// The range of the next member. If the partitions do not divide evenly, the first members get one more than the
+    /// others.
     fn next_run(&mut self) -> std::ops::Range<PartitionId> {
         let members = self.members.max(1);
         let one_more = i32::from(self.served < self.count % members);

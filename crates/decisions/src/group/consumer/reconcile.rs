@@ -12,18 +12,21 @@ use std::collections::BTreeSet;
 
 /// Everything that the next step of a member depends on.
 pub struct Step<'a> {
+    /// The epoch of the target assignment, which the member reaches once it has nothing left to revoke.
     pub target_epoch: i32,
+    /// The member's part of the target assignment.
     pub target: &'a Partitions,
     /// Topics that the member subscribes to and that exist.
     pub topics: &'a BTreeSet<Uuid>,
     pub subscription_changed: bool,
-    /// Partitions that the member reports as owned; `None` if it reports none.
+    /// Partitions that the member reports as owned; `None` if the heartbeat leaves out the list.
     pub owned: Option<&'a [TopicPartitions]>,
     /// Whether another member still has the partition.
     pub taken: &'a dyn Fn(Uuid, PartitionId) -> bool,
 }
 
 impl Step<'_> {
+    /// Returns the member's state after this step. It is unchanged if the member cannot move yet.
     pub fn from(&self, standing: &CurrentAssignment) -> Result<CurrentAssignment, Refusal> {
         match standing.state {
             State::Stable if standing.epoch != self.target_epoch => Ok(self.advance(standing, standing.epoch)),
@@ -33,6 +36,7 @@ impl Step<'_> {
             State::Unrevoked if self.subscription_changed => Ok(self.drop_unwanted(standing)),
             State::Unrevoked => Ok(standing.clone()),
             State::Unreleased => Ok(self.advance(standing, standing.epoch)),
+            // A later release wrote this state. The member can start over once it owns nothing.
             State::Unknown if self.owned.is_some_and(<[_]>::is_empty) => Ok(self.advance(standing, self.target_epoch)),
             State::Unknown => Err(Refusal::new(
                 ErrorCode::FencedMemberEpoch,
@@ -41,6 +45,8 @@ impl Step<'_> {
         }
     }
 
+    /// Moves the member towards the target. If it has to revoke partitions first, it gets `epoch` and no new
+    /// partitions. Otherwise it gets the target epoch and every partition of its target that is free.
     fn advance(&self, standing: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
         let (mut assigned, mut revoking) = (Held::new(), Held::new());
         let nothing = SortedSet::new();
@@ -51,6 +57,7 @@ impl Step<'_> {
                 &nothing
             }
         };
+        // Split the current partitions into those that the member keeps and those that it must give up.
         for (topic, held) in &standing.assigned {
             for (index, since) in held {
                 let side = if wanted(topic).contains(index) {
@@ -70,6 +77,7 @@ impl Step<'_> {
                 revoking,
             };
         }
+        // Nothing is left to revoke, so the member gets those partitions of its target that no other member has.
         let mut state = State::Stable;
         for topic in self.target.keys() {
             for index in wanted(topic) {
@@ -92,7 +100,8 @@ impl Step<'_> {
         }
     }
 
-    /// Partitions of topics that the member no longer subscribes to are revoked at once, without waiting for a new target assignment.
+    /// Partitions of topics that the member no longer subscribes to are revoked at once, without waiting for a new
+    /// target assignment.
     fn drop_unwanted(&self, standing: &CurrentAssignment) -> CurrentAssignment {
         let (assigned, unwanted): (Held, Held) = standing
             .assigned
@@ -122,7 +131,8 @@ impl Step<'_> {
         }
     }
 
-    /// Whether the member still owns a partition that it must revoke. A member that reports nothing may still have all of them.
+    /// Whether the member still owns a partition that it must revoke. A member that reports nothing may still have all
+    /// of them.
     fn still_owns(&self, revoking: &Held) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|topic| {

@@ -1,4 +1,7 @@
 //! Subscription patterns (KIP-848). They use the syntax of RE2, as in Kafka, on an engine that runs in linear time.
+//!
+//! A pattern is first translated to the syntax of the `regex` crate, and that crate's errors are translated back to
+//! RE2's wording.
 
 use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use regex::bytes::{Regex, RegexBuilder};
@@ -19,7 +22,8 @@ impl Pattern {
     /// Compiles the pattern. The error has RE2's wording.
     pub fn compile(pattern: &str) -> Result<Pattern, String> {
         let pattern = translate(pattern)?;
-        // Compile the pattern alone first. Otherwise the group around it would make an invalid pattern such as `a)(b` valid.
+        // Compile the pattern alone first. Otherwise the group around it would make an invalid pattern such as `a)(b`
+        // valid.
         build(&pattern)
             .and_then(|_| build(&format!("\\A(?:{pattern})\\z")))
             .map(Pattern)
@@ -57,6 +61,7 @@ fn build(pattern: &str) -> Result<Regex, regex::Error> {
 fn translate(pattern: &str) -> Result<String, &'static str> {
     let mut plain = String::with_capacity(pattern.len());
     let mut rest = pattern;
+    // Whether the previous item was a repetition operator. RE2 refuses two in a row, as in `a**`.
     let mut repeated = false;
     while let Some(letter) = rest.chars().next() {
         let was_repeated = std::mem::take(&mut repeated);
@@ -115,7 +120,8 @@ fn escape(rest: &str) -> Result<usize, &'static str> {
     }
 }
 
-/// Length of a repetition operator such as `*` or `{2,3}`, including a `?` after it. `None` if the brace is a literal character.
+/// Length of a repetition operator such as `*` or `{2,3}`, including a `?` after it. `None` if the brace is a literal
+/// character.
 fn counter(rest: &str) -> Result<Option<usize>, &'static str> {
     let mut length = 1;
     if let Some(after) = rest.strip_prefix('{') {
@@ -144,6 +150,7 @@ fn counter(rest: &str) -> Result<Option<usize>, &'static str> {
 
 /// Copies a character class, and returns the text after it.
 fn class<'a>(rest: &'a str, plain: &mut String) -> Result<&'a str, &'static str> {
+    // A `]` at the very start of a class is a literal character.
     let start = ["[^]", "[]", "[^", "["]
         .into_iter()
         .find(|start| rest.starts_with(start))
@@ -159,6 +166,7 @@ fn class<'a>(rest: &'a str, plain: &mut String) -> Result<&'a str, &'static str>
         let length = match letter {
             '\\' => escape(rest)?,
             '[' if named.is_some() => named.unwrap_or(1),
+            // In the `regex` crate these begin nested classes and set operations. In RE2 they are literal.
             '[' | '&' | '~' => {
                 plain.push('\\');
                 1
@@ -175,8 +183,11 @@ fn class<'a>(rest: &'a str, plain: &mut String) -> Result<&'a str, &'static str>
     Err("missing closing ]")
 }
 
+/// Converts an error text of the `regex` crate to RE2's wording. An unknown one is passed on as it is.
 fn describe(error: &str) -> String {
     let last = error.lines().rfind(|line| line.starts_with("error: "));
+    // Only syntax errors have such a line. The other kind of error is a pattern that compiles to more than
+    // `MOST_BYTES`.
     let Some(said) = last.and_then(|line| line.strip_prefix("error: ")) else {
         return BAD_COUNT.to_owned();
     };

@@ -41,10 +41,12 @@ impl ConsumerGroup {
         let mut needed = false;
         if speaker.member.about.regex != speaker.about.regex {
             change = RegexChange::Unknown;
+            // The last member that used the old pattern takes its matches away.
             if let Some(old) = old.filter(|old| self.index.members_with(old) == 1) {
                 changes.records.push(self.regex_record(old, None));
             }
             match new {
+                // Only a pattern that is new to the group can be invalid; the others were checked before.
                 Some(new) if self.index.members_with(new) == 0 => {
                     speaker.fault.map_or(Ok(()), |why| Err(invalid(new, why)))?;
                     needed = true;
@@ -61,6 +63,8 @@ impl ConsumerGroup {
         Ok(change)
     }
 
+    /// Whether to match the patterns again: because one is new (`needed`) or has no result, the results are old, or
+    /// topics were created or deleted. Never while a round is running or within `SHORTEST_INTERVAL_MS` of the last.
     fn is_time_to_resolve(&mut self, world: &World, speaker: &Speaker<'_>, needed: bool) -> bool {
         let last = self.resolved.values().map(|resolved| resolved.timestamp).max();
         let last = last.max(self.soft.in_vain_at);
@@ -93,6 +97,7 @@ impl ConsumerGroup {
         self.soft.resolved_topics != Some(now)
     }
 
+    /// `topics_as_number` of this image, computed only once per image.
     fn all_topics(&mut self, image: &Image) -> u64 {
         match self.soft.all_topics {
             Some((offset, known)) if offset == image.offset => known,
@@ -124,7 +129,8 @@ impl ConsumerGroup {
         self.soft.is_resolving
     }
 
-    /// Stores the matches of some patterns. Returns `true` if any of them has changed.
+    /// Stores the matches of some patterns. Returns `true` if any of them has changed. `version` is the offset of the
+    /// image that they were matched against.
     pub fn learn(&self, world: &World, piece: Vec<Meaning>, version: Offset) -> (Changes, bool) {
         let (mut changes, mut changed) = (Changes::default(), false);
         for (regex, topics) in piece {
@@ -179,6 +185,7 @@ impl ConsumerGroup {
     }
 }
 
+/// A hash of the ids of all topics. It changes when a topic is created or deleted.
 fn topics_as_number(image: &Image) -> u64 {
     let mut hasher = DefaultHasher::new();
     image.topics().for_each(|topic| topic.id.hash(&mut hasher));

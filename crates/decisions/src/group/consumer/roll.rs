@@ -1,4 +1,5 @@
-//! A copy of everything that a new target assignment depends on, so that a background task can compute it for a large group.
+//! A copy of everything that a new target assignment depends on, so that a background task can compute it for a large
+//! group.
 
 use crate::group::consumer::assignor::{Assignor, Candidate, Group};
 use crate::group::consumer::member::{MemberInfo, Partitions, topic_ids};
@@ -20,8 +21,9 @@ pub struct Enrolled {
     pub target: Arc<Partitions>,
 }
 
-/// The copied state. Members are sorted by id.
+/// The input of one assignment, independent of the group from which it was copied. Members are sorted by id.
 pub struct AssignmentInput {
+    /// The group epoch that the assignment is for.
     pub epoch: i32,
     pub assignor: Assignor,
     pub image: Arc<Image>,
@@ -40,6 +42,7 @@ impl AssignmentInput {
         ids.zip(targets).collect()
     }
 
+    /// Converts the subscriptions to topic ids and partition counts, which is all that an assignor sees.
     fn candidates(&self) -> Group {
         // Members with the same subscription share one set of topics.
         let mut known: HashMap<Words<'_>, Arc<BTreeSet<Uuid>>> = HashMap::new();

@@ -11,7 +11,9 @@ use std::sync::Arc;
 pub enum Migration {
     /// Groups are not converted, and classic members cannot join a consumer group.
     Disabled,
+    /// Only from a classic group to a consumer group.
     Upgrade,
+    /// Only from a consumer group to a classic group.
     Downgrade,
     Bidirectional,
 }
@@ -40,16 +42,22 @@ impl Migration {
 pub struct Settings {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
+    /// Minimum time between two target assignments; 0 for no limit.
     pub assignment_interval_ms: i32,
     pub max_size: usize,
+    /// After this time, patterns are matched again even if no topic was created or deleted.
     pub regex_refresh_interval_ms: i32,
+    /// The assignors that members may ask for, from `group.consumer.assignors`, in that order.
     pub assignors: Vec<Assignor>,
     pub migration: Migration,
+    /// The broker's configuration from which the values were read, kept to notice a change.
     broker: Arc<BrokerConfig>,
+    /// The group's own dynamic configs from which the values were read, if it has any.
     own: Option<Arc<ConfigMap>>,
 }
 
 impl Settings {
+    /// Reads the values for this group. Its own configs override the broker's; if they are invalid, the broker's apply.
     pub fn of(id: &CompactString, world: &World) -> Settings {
         let broker = world.config.values();
         let own = own(id, world).cloned();
@@ -77,6 +85,8 @@ impl Settings {
         }
     }
 
+    /// Whether these settings are still up to date. A changed configuration is a new `Arc`, so comparing pointers is
+    /// enough.
     pub fn are_of(&self, id: &CompactString, world: &World) -> bool {
         let same = match (&self.own, own(id, world)) {
             (None, None) => true,

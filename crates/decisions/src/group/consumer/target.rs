@@ -1,4 +1,9 @@
-//! Target assignments: computed when the group epoch has increased, but not more often than `group.consumer.assignment.interval.ms` allows.
+//! Target assignments: computed when the group epoch has increased, but not more often than
+//! `group.consumer.assignment.interval.ms` allows.
+//!
+//! A small group gets its new target within the heartbeat that finds it due. For a large one, that heartbeat only
+//! starts a background task (`begin_assigning`), and members keep their old targets until `finish_assigning` has
+//! written the new ones.
 
 use crate::group::consumer::assignor::Assignor;
 use crate::group::consumer::index::{decrease, increase};
@@ -16,7 +21,9 @@ use std::sync::Arc;
 
 /// The member that sends a heartbeat: its state before, and its new data.
 pub struct Speaker<'a> {
+    /// The member as the group knows it, or a new one if it joins.
     pub member: &'a Member,
+    /// The member's metadata including this request. The group does not have it until the records are applied.
     pub about: &'a Arc<MemberInfo>,
     /// The static member that it replaces.
     pub replaces: Option<&'a CompactString>,
@@ -48,7 +55,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns the target of the member that sent the heartbeat. If a new assignment is due, it is computed for all members.
+    /// Returns the target of the member that sent the heartbeat. If a new assignment is due, it is computed for all
+    /// members.
     pub(super) fn update_target(
         &mut self,
         world: &World,
@@ -70,6 +78,7 @@ impl ConsumerGroup {
             }
             return self.last_goal(speaker);
         }
+        // The group does not have this heartbeat's changes yet, so the member is added to the input separately.
         let others = |id: &CompactString| *id != speaker.member.id && Some(id) != speaker.replaces;
         let mut roll = self.roll(world, epoch, assignor, others);
         let own = Enrolled {
@@ -91,8 +100,8 @@ impl ConsumerGroup {
         Goal { epoch, target: own }
     }
 
-    /// Whether computing the assignment would delay other groups. If so, a background task computes it and members learn of it with a later
-    /// heartbeat.
+    /// Whether computing the assignment would delay other groups. If so, a background task computes it and members
+    /// learn of it with a later heartbeat.
     fn takes_long_to_assign(&self, assignor: Assignor) -> bool {
         let (members, topics) = (self.members.len(), &self.index.topics);
         if members > MOST_IN_A_BATCH || members * topics.len() <= MOST_AT_ONCE {
@@ -107,6 +116,7 @@ impl ConsumerGroup {
         assignor != Assignor::Uniform || !is_uniform
     }
 
+    /// Copies the input of an assignment, with those members that `among` accepts.
     fn roll(
         &self,
         world: &World,
@@ -132,7 +142,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns a record if the target has changed. `known_as` is the static member that this member replaces, whose target is compared.
+    /// Returns a record if the target has changed. `known_as` is the static member that this member replaces, whose
+    /// target is compared.
     fn new_target(
         &self,
         id: &CompactString,
@@ -154,8 +165,8 @@ impl ConsumerGroup {
 
     /// Writes as many of the computed targets as fit into `room` bytes, and returns whether that was all.
     ///
-    /// Members that have left meanwhile get none. If a member has joined without a new epoch, by replacing a static member, the next heartbeat starts
-    /// again.
+    /// Members that have left meanwhile get none. If a member has joined without a new epoch, by replacing a static
+    /// member, the next heartbeat starts again.
     pub fn finish_assigning(&mut self, world: &World, epoch: i32, targets: &Targets, room: usize) -> (Changes, bool) {
         let mut changes = Changes::default();
         let here = targets.iter().filter(|(id, _)| self.members.contains_key(id));
@@ -194,6 +205,7 @@ impl ConsumerGroup {
         self.most_asked(world, &asked)
     }
 
+    /// The configured assignor with the most votes in `asked`. Without any votes, that is the first one.
     pub(super) fn most_asked(&mut self, world: &World, asked: &SortedMap<CompactString, usize>) -> Assignor {
         let settings = self.settings(world);
         let votes = |assignor: &Assignor| -> usize {

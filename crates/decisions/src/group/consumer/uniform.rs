@@ -1,4 +1,7 @@
 //! The assignor `uniform` for members with the same subscription: as even as possible, with as few moves as possible.
+//!
+//! Every member gets the same number of partitions, and some get one more if that does not come out even. In a first
+//! pass, members keep what they have up to that number. In a second one, the remaining partitions fill them up.
 
 use crate::group::consumer::assignor::{Group, give, take};
 use crate::group::consumer::member::Partitions;
@@ -6,6 +9,7 @@ use ottla_base::types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// Returns the target of each member, in the order of `group.members`.
 pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     let Some(wanted) = group.members.first().map(|member| &member.topics) else {
         return Vec::new();
@@ -17,6 +21,7 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
         .map(|(topic, count)| (topic, usize::try_from(count).unwrap_or(0)))
         .collect();
     let total: usize = counts.iter().map(|(_, count)| count).sum();
+    // Every member gets `least` partitions, and `extra` members get one more.
     let (least, mut extra) = (total / group.members.len(), total % group.members.len());
 
     let mut taken: BTreeMap<Uuid, Vec<bool>> = counts
@@ -49,7 +54,8 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     targets
 }
 
-/// Returns the partitions of the old target that the member keeps, and whether it keeps one more than the minimum.
+/// Returns the partitions of the old target that the member keeps, and whether it keeps one more than the minimum. The
+/// kept partitions are marked in `taken`.
 fn keep(
     old: &Arc<Partitions>,
     taken: &mut BTreeMap<Uuid, Vec<bool>>,

@@ -1,7 +1,7 @@
 //! The assignor `uniform` for members with different subscriptions.
 //!
-//! Each unassigned partition goes to the subscribed member with the fewest partitions. Then partitions are moved, topic by topic, from the member
-//! with the most to the one with the fewest, until no move makes the result more even.
+//! Each unassigned partition goes to the subscribed member with the fewest partitions. Then partitions are moved, topic
+//! by topic, from the member with the most to the one with the fewest, until no move makes the result more even.
 
 use crate::group::consumer::assignor::{Group, give, take};
 use crate::group::consumer::member::Partitions;
@@ -13,7 +13,8 @@ use std::sync::Arc;
 /// Maximum number of rounds over all topics, so that the time is bounded.
 const ROUNDS: usize = 16;
 
-/// Subscribed members of a topic, and the owner of each partition.
+/// Subscribed members of a topic, and the owner of each partition. Members are given by their position in
+/// `Group::members`.
 struct Topic {
     id: Uuid,
     wanted_by: Vec<usize>,
@@ -28,6 +29,7 @@ struct Balance {
     topics: Vec<Topic>,
 }
 
+/// Returns the target of each member, in the order of `group.members`.
 pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     let mut balance = Balance::of(group);
     for place in 0..balance.topics.len() {
@@ -43,6 +45,7 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
 }
 
 impl Balance {
+    /// Starts from the old targets. A member keeps each partition that still exists and that it still subscribes to.
     fn of(group: &Group) -> Balance {
         let mut topics: BTreeMap<Uuid, Topic> = BTreeMap::new();
         for (member, candidate) in group.members.iter().enumerate() {
@@ -89,6 +92,8 @@ impl Balance {
         self.loads.get(member).copied().unwrap_or(0)
     }
 
+    /// Gives each unowned partition of the topic at `place` to the subscribed member that has the fewest partitions at
+    /// that moment.
     fn hand_out(&mut self, place: usize) {
         let Some(topic) = self.topics.get(place) else { return };
         let free = topic.owners.iter().enumerate().filter(|(_, owner)| owner.is_none());
@@ -113,9 +118,12 @@ impl Balance {
     fn even_out(&mut self, place: usize) -> usize {
         let Some(topic) = self.topics.get(place) else { return 0 };
         let loads = || topic.wanted_by.iter().map(|member| self.load(*member));
+        // A move helps only between members whose loads differ by at least two.
         if loads().max().unwrap_or(0) <= loads().min().unwrap_or(0) + 1 {
             return 0;
         }
+        // Both sets hold (load, member), so they are sorted by load: `all` for the subscribed members, and `givers` for
+        // those that own a partition of this topic.
         let mut all: BTreeSet<(usize, usize)> = topic
             .wanted_by
             .iter()
@@ -157,6 +165,7 @@ impl Balance {
         moved
     }
 
+    /// Gives partition `index` of the topic at `place` to the member `to`, and takes it from its old owner.
     fn pass(&mut self, place: usize, index: usize, to: usize) {
         let Some(topic) = self.topics.get_mut(place) else {
             return;
@@ -188,6 +197,7 @@ impl Topic {
 
     /// Topics with the most partitions per subscribed member come first, then those with fewer subscribed members.
     fn before(&self, other: &Topic) -> Ordering {
+        // Compares the two quotients by cross-multiplying, so that nothing is rounded.
         let (ours, theirs) = (
             self.owners.len() * other.wanted_by.len(),
             other.owners.len() * self.wanted_by.len(),

@@ -1,4 +1,6 @@
 //! Builds the records of a group, in the same form as Kafka.
+//!
+//! Where a function takes an `Option`, `None` gives the tombstone for that key.
 
 use crate::group::consumer::member::{CurrentAssignment, MemberInfo, Partitions};
 use crate::group::consumer::{ConsumerGroup, Resolved};
@@ -20,11 +22,13 @@ use ottla_schema::consumer_group_target_assignment_metadata_key::ConsumerGroupTa
 use ottla_schema::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 
 impl ConsumerGroup {
+    /// The record with the group epoch, and the hash of the topics' metadata at that epoch.
     pub(super) fn epoch_record(&self, epoch: i32, metadata_hash: i64) -> Record {
         let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
         Record::ConsumerGroup(self.key(), Some(value))
     }
 
+    /// The record with what a member has reported about itself, such as its subscription.
     pub(super) fn member_record(&self, member: &CompactString, about: Option<&MemberInfo>) -> Record {
         let key = ConsumerGroupMemberMetadataKey {
             group_id: self.id.clone(),
@@ -33,6 +37,7 @@ impl ConsumerGroup {
         Record::ConsumerMember(key, about.map(MemberInfo::to_record))
     }
 
+    /// The record with a member's epoch and the partitions that it has now.
     pub(super) fn current_record(&self, member: &CompactString, standing: Option<&CurrentAssignment>) -> Record {
         let key = ConsumerGroupCurrentMemberAssignmentKey {
             group_id: self.id.clone(),
@@ -41,6 +46,7 @@ impl ConsumerGroup {
         Record::ConsumerCurrent(key, standing.map(CurrentAssignment::to_record))
     }
 
+    /// The record with one member's part of the target assignment.
     pub(super) fn target_member_record(&self, member: &CompactString, target: Option<&Partitions>) -> Record {
         let key = ConsumerGroupTargetAssignmentMemberKey {
             group_id: self.id.clone(),
@@ -58,6 +64,7 @@ impl ConsumerGroup {
         Record::ConsumerTargetMember(key, value)
     }
 
+    /// The record with the epoch of the target assignment and the time when it was computed.
     pub(super) fn target_record(&self, made: Option<(i32, Timestamp)>) -> Record {
         let key = ConsumerGroupTargetAssignmentMetadataKey {
             group_id: self.id.clone(),
@@ -71,6 +78,7 @@ impl ConsumerGroup {
         Record::ConsumerTarget(key, value)
     }
 
+    /// The record with the topics that match a pattern.
     pub(super) fn regex_record(&self, regex: &CompactString, resolved: Option<&Resolved>) -> Record {
         let key = ConsumerGroupRegularExpressionKey {
             group_id: self.id.clone(),
@@ -84,6 +92,7 @@ impl ConsumerGroup {
         Record::ConsumerRegex(key, value)
     }
 
+    /// Deletes the record with partition metadata that Kafka wrote before 4.1. This release never writes one.
     pub(super) fn partition_tombstone(&self) -> Record {
         let key = ConsumerGroupPartitionMetadataKey {
             group_id: self.id.clone(),

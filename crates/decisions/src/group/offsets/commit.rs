@@ -22,6 +22,8 @@ use ottla_schema::offset_delete_response::{
 const FIRST_WITH_GROUP_ID_NOT_FOUND: i16 = 9;
 
 impl Groups {
+    /// Handles OffsetCommit. The offsets are written all together or not at all, except that those with too much
+    /// metadata are skipped.
     pub(in crate::group) fn commit(
         &self,
         turn: &mut Turn<'_>,
@@ -32,6 +34,7 @@ impl Groups {
         write(turn, request)
     }
 
+    /// Checks that the client may commit for this group, by the rules of the group's protocol.
     fn check_commit(
         &self,
         turn: &mut Turn<'_>,
@@ -53,6 +56,7 @@ impl Groups {
         }
     }
 
+    /// Handles OffsetDelete (KIP-496). Offsets of topics that the group still subscribes to are kept.
     pub(in crate::group) fn delete_offsets(
         &self,
         turn: &mut Turn<'_>,
@@ -150,8 +154,10 @@ pub(in crate::group::offsets) fn is_too_long(config: &BrokerConfig, metadata: Op
     text.len() > LONGEST_TEXT || text.len() > most && text.encode_utf16().count() > most
 }
 
+/// Adds a record for each offset of the request. `outcome` reports the error for those that are skipped here.
 fn write(turn: &mut Turn<'_>, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
     let (world, now) = (turn.world, turn.now());
+    // Only versions 2 to 4 of the request can choose a retention time.
     let expire_timestamp = match request.retention_time_ms {
         -1 => -1,
         retention => now.saturating_add(retention),

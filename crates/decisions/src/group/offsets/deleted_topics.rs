@@ -13,7 +13,8 @@ use ottla_base::types::{Timestamp, Uuid};
 use std::collections::HashMap;
 use std::ops::Bound;
 
-/// An open transaction may be about to replace an offset of a deleted topic. The offset is then checked again after this time.
+/// An open transaction may be about to replace an offset of a deleted topic. The offset is then checked again after
+/// this time.
 const TRANSACTION_MS: i32 = 10_000;
 
 /// The deleted topics.
@@ -26,7 +27,8 @@ pub enum Deletion {
 }
 
 impl Groups {
-    /// Removes the offsets in several steps. If the batch is full, a timer continues with the next group.
+    /// Removes the offsets of deleted topics in several steps, beginning with the group `from`. If the batch is full or
+    /// the step has looked at enough, a timer continues.
     pub(in crate::group) fn topics_deleted(&self, turn: &mut Turn<'_>, deletion: &Deletion, from: &str) {
         let later = |group: &str| Timer::TopicsDeleted(deletion.clone(), group.into());
         if !turn.world.is_writable {
@@ -63,7 +65,8 @@ impl Groups {
         }
     }
 
-    /// Removes the pending offsets of open transactions for deleted topics. Returns `false` if the batch has no room for all tombstones.
+    /// Removes the pending offsets of open transactions for deleted topics. Returns `false` if the batch has no room
+    /// for all tombstones.
     fn forget_pending(&self, turn: &mut Turn<'_>, search: &Search<'_>) -> bool {
         self.offsets.pending.iter().all(|(group, (topic, partition))| {
             let is_gone = search.remains_of(topic).is_some_and(|remains| {
@@ -78,7 +81,8 @@ impl Groups {
 /// A deletion, and the current state of the cluster.
 struct Search<'a> {
     image: &'a Image,
-    /// Deleted topics by name, and the time at which this coordinator learned of it. `None` if any topic may have been deleted.
+    /// Deleted topics by name, and the time at which this coordinator learned of it. `None` if any topic may have been
+    /// deleted.
     deleted: Option<(HashMap<&'a str, Uuid>, Timestamp)>,
 }
 
@@ -117,6 +121,7 @@ struct Remains {
 }
 
 impl Remains {
+    /// Whether this offset belongs to the deleted topic, and so has to be removed.
     fn include(&self, committed: &Committed) -> bool {
         match (committed.topic_id, self.deleted_at) {
             // Without a topic id, only the time of the commit can tell.

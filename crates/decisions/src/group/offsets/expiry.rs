@@ -1,4 +1,7 @@
 //! Removes expired offsets. A group without members is removed with its last offset.
+//!
+//! An offset expires after `offsets.retention.minutes`, but never while a member subscribes to its topic. That time
+//! counts from the commit, or, in an empty classic group, from the moment when the group became empty.
 
 use crate::group::classic::{ClassicGroup, State};
 use crate::group::consumer::ConsumerGroup;
@@ -12,10 +15,12 @@ use compact_str::CompactString;
 use ottla_base::types::Timestamp;
 use std::ops::Bound;
 
-/// Maximum number of groups and offsets that one step looks at, so that other requests to this coordinator can run in between.
+/// Maximum number of groups and offsets that one step looks at, so that other requests to this coordinator can run in
+/// between.
 pub(in crate::group::offsets) const MOST_AT_ONCE: usize = 5_000;
 
 impl Groups {
+    /// Sets the timer for the next regular check, which starts with the first group.
     pub(in crate::group) fn watch_offsets(&self, turn: &mut Turn<'_>) {
         let interval = turn.world.config.values().long("offsets.retention.check.interval.ms");
         let at = turn.world.uptime + interval.max(1);
@@ -23,7 +28,8 @@ impl Groups {
         turn.decision.timers.push((all, Some(at)));
     }
 
-    /// Removes expired offsets in several steps, so that other requests to this coordinator do not have to wait until all groups are checked.
+    /// Removes expired offsets in several steps, so that other requests to this coordinator do not have to wait until
+    /// all groups are checked.
     pub(in crate::group) fn expire_offsets(&self, turn: &mut Turn<'_>, from: &str) {
         let retention_ms = i64::from(turn.int("offsets.retention.minutes")) * 60_000;
         let mut seen = 0;
@@ -39,6 +45,7 @@ impl Groups {
             let Some(mut records) = records else {
                 continue;
             };
+            // An offset that an open transaction is about to replace does not expire, and neither does its group.
             let is_pending = self.offsets.pending.has_group(id);
             if is_pending {
                 records.retain(|record| !self.offsets.is_pending(record));
@@ -60,7 +67,8 @@ impl Groups {
         self.watch_offsets(turn);
     }
 
-    /// A record that does not even fit into an empty batch is tried again with the next regular check.
+    /// Continues a step whose batch is full. If the step could not write even one record, repeating it would not help,
+    /// so only the next regular check is scheduled.
     pub(in crate::group::offsets) fn go_on_later(&self, turn: &mut Turn<'_>, timer: Timer) {
         if turn.decision.records.is_empty() {
             self.watch_offsets(turn)
@@ -81,6 +89,7 @@ impl Offsets {
 }
 
 impl Group {
+    /// Whether members still read this topic, so that its offsets must be kept.
     pub(in crate::group) fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
@@ -135,6 +144,8 @@ fn expired(
     let Some(offsets) = offsets else {
         return Some(Vec::new());
     };
+    // The retention of an empty group counts from the moment when it became empty (KIP-211). `None` means that it
+    // counts from each commit.
     let since_empty = match (group.protocol_type(), group.state()) {
         // Clients that store offsets without being a member of a group.
         ("", _) => None,

@@ -10,6 +10,8 @@ use ottla_schema::offset_fetch_response::{
 };
 
 impl Groups {
+    /// Returns the offsets of one group: those of the requested partitions, or all if the request has no list of
+    /// topics.
     pub(in crate::group) fn fetch(
         &self,
         request: OffsetFetchRequestGroup,
@@ -63,6 +65,7 @@ impl Offsets {
     }
 }
 
+/// The offsets of the requested partitions of one topic.
 fn asked(offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
     let known = offsets.and_then(|offsets| offsets.get(&topic.name));
     let partitions = topic.partition_indexes.iter().map(|index| {
@@ -94,6 +97,7 @@ fn all(offsets: Option<&ByTopic>) -> Vec<OffsetFetchResponseTopics> {
     told.collect()
 }
 
+/// The response row of one partition. A partition without an offset gets -1, not an error.
 fn told(partition_index: PartitionId, committed: Option<&Committed>) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index,

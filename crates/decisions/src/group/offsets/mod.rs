@@ -1,4 +1,8 @@
 //! Committed offsets, by group, topic and partition.
+//!
+//! This file has the storage, which changes only when records are applied or a transaction ends. `commit.rs`,
+//! `transactional.rs` and `fetch.rs` answer the requests. `expiry.rs` and `deleted_topics.rs` remove offsets that are
+//! no longer needed.
 
 mod commit;
 mod deleted_topics;
@@ -27,12 +31,17 @@ type ByTopic = BTreeMap<CompactString, ByPartition>;
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Committed {
+    /// The offset of the next record that the group will read.
     pub offset: i64,
+    /// The leader epoch that the client sent with the offset, or -1. It lets the next consumer detect a truncated log
+    /// (KIP-320).
     pub leader_epoch: i32,
+    /// A text of the client's choice. The coordinator only limits its length.
     pub metadata: CompactString,
     pub commit_timestamp: i64,
     /// When the offset expires, if the client chose that itself (only possible with old versions of OffsetCommit).
     pub expire_timestamp: Option<i64>,
+    /// Tells this topic from a later one with the same name. Zero if the id was not known.
     pub topic_id: Uuid,
 }
 
@@ -53,6 +62,7 @@ impl Committed {
 #[derive(Default)]
 pub struct Offsets {
     by_group: BTreeMap<CompactString, ByTopic>,
+    /// Offsets of open transactions. OffsetFetch does not return them.
     pending: Pending,
 }
 
@@ -62,6 +72,7 @@ impl Offsets {
         self.by_group.keys().chain(self.pending.groups())
     }
 
+    /// Stores an offset that was committed outside of a transaction.
     pub fn put(&mut self, key: &OffsetCommitKey, value: &OffsetCommitValue) {
         self.pending.settled(key);
         self.insert(key, Box::new(Committed::loaded(value)));
@@ -72,6 +83,8 @@ impl Offsets {
         self.pending.put(producer, key, Committed::loaded(value));
     }
 
+    /// Called for the producer's transaction marker. A commit makes its pending offsets take effect, and an abort drops
+    /// them.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         for (key, offset) in self.pending.end(producer, committed) {
             self.insert(&key, offset);
@@ -89,6 +102,7 @@ impl Offsets {
         }
     }
 
+    /// Applies a tombstone. It also removes the pending offsets of that partition.
     pub fn remove(&mut self, key: &OffsetCommitKey) {
         self.pending.forget(key);
         let Some(topics) = self.by_group.get_mut(&key.group) else {
@@ -105,6 +119,7 @@ impl Offsets {
         }
     }
 
+    /// The committed offsets of a group; `None` if it has none. Pending offsets are not included.
     pub fn of(&self, group: &str) -> Option<&ByTopic> {
         self.by_group.get(group)
     }

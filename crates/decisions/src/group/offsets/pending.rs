@@ -1,4 +1,8 @@
-//! Offsets that are committed in open transactions. They take effect when the transaction commits, unless a later offset was committed by then.
+//! Offsets that are committed in open transactions. They take effect when the transaction commits, unless a later
+//! offset was committed by then.
+//!
+//! "Later" means later in the log. A transaction may commit long after it wrote its offset, and must not overwrite an
+//! offset that was written in between. Sequence numbers keep track of that order.
 
 use crate::group::offsets::Committed;
 use compact_str::CompactString;
@@ -14,8 +18,10 @@ type Order = u64;
 /// Pending offsets by group and by producer.
 #[derive(Default)]
 pub struct Pending {
+    /// The last sequence number that was given out.
     last: Order,
     by_group: BTreeMap<CompactString, BTreeMap<TopicPartition, Unsettled>>,
+    /// The groups and partitions in each producer's open transaction, so that ending it needs no search.
     by_producer: HashMap<ProducerId, BTreeSet<(CompactString, TopicPartition)>>,
 }
 
@@ -24,6 +30,7 @@ pub struct Pending {
 struct Unsettled {
     /// Sequence number of the current offset, if it was written after the first pending one.
     settled: Order,
+    /// Each producer's pending offset, with its sequence number.
     wanted: BTreeMap<ProducerId, (Order, Box<Committed>)>,
 }
 
@@ -64,6 +71,7 @@ impl Pending {
         wanted.map(|(_, committed)| &**committed)
     }
 
+    /// Stores a pending offset. It replaces an earlier one of the same producer for this partition.
     pub fn put(&mut self, producer: ProducerId, key: &OffsetCommitKey, offset: Committed) {
         self.last += 1;
         let place = (key.topic.clone(), key.partition);
@@ -123,7 +131,8 @@ impl Pending {
         counting.collect()
     }
 
-    /// Returns the offset that the producer's transaction commits, unless the transaction was aborted or a later offset was committed.
+    /// Returns the offset that the producer's transaction commits, unless the transaction was aborted or a later offset
+    /// was committed.
     fn take(&mut self, producer: ProducerId, key: &OffsetCommitKey, committed: bool) -> Option<Box<Committed>> {
         let places = self.by_group.get_mut(&key.group)?;
         let place = (key.topic.clone(), key.partition);

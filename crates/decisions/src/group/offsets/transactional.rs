@@ -18,6 +18,8 @@ use ottla_schema::txn_offset_commit_response::{
 };
 
 impl Groups {
+    /// Handles TxnOffsetCommit. The records become pending offsets when they are applied as part of the producer's
+    /// transaction.
     pub(in crate::group) fn commit_in_transaction(
         &self,
         turn: &mut Turn<'_>,
@@ -69,6 +71,7 @@ fn check_partitions(turn: &Turn<'_>, permit: &Permit<'_>, request: &TxnOffsetCom
     Ok(())
 }
 
+/// Adds a record for each offset of the request, except those with too much metadata.
 fn write(turn: &mut Turn<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     let (world, now) = (turn.world, turn.now());
     let records = request.topics.iter().flat_map(|topic| {

@@ -419,7 +419,8 @@ fn mixed_groups_are_restored_from_the_log_with_all_timers() {
         assert_eq!(describe(&mut driver), before);
         assert_eq!(driver.heartbeat("k", 3), ErrorCode::None);
     }
-    // Neither member sends heartbeats. After a restart, all members get the consumer group's session timeout, which is longer.
+    // Neither member sends heartbeats. After a restart, all members get the consumer group's session timeout, which is
+    // longer.
     driver.reload();
     driver.sleep(CONSUMER_SESSION_MS - 1);
     assert_eq!(members(&mut driver), ["a", "k"]);

@@ -1,7 +1,7 @@
 //! Random clients, chosen by a seed, and what must hold for a group in every run.
 //!
-//! The checks use only responses: each request gets one, each generation has one leader and one number, all members get the assignment that the
-//! leader made, and after a restart the log restores generations and commits.
+//! The checks use only responses: each request gets one, each generation has one leader and one number, all members get
+//! the assignment that the leader made, and after a restart the log restores generations and commits.
 
 use crate::group::testing::{Driver, client, join, protocols};
 use crate::group::{Command, Reply};

@@ -1,4 +1,5 @@
-//! Random tests with clients of both protocols in one group. They join, leave, stop responding and miss responses, as the seed decides.
+//! Random tests with clients of both protocols in one group. They join, leave, stop responding and miss responses, as
+//! the seed decides.
 //!
 //! The model knows only who reads which partition. Two clients must never read the same partition. Once the clients
 //! stop changing, every partition must be read, whichever protocol the group uses by then.
@@ -333,7 +334,8 @@ impl Story {
         self.peers[place].phase = Phase::Syncing(ticket);
     }
 
-    /// The assignment of a classic leader: each partition goes to one subscribed member, after its last owner has revoked it.
+    /// The assignment of a classic leader: each partition goes to one subscribed member, after its last owner has
+    /// revoked it.
     fn share(&self, followers: &[JoinGroupResponseMember]) -> Vec<SyncGroupRequestAssignment> {
         let said: Vec<ConsumerProtocolSubscription> = followers
             .iter()

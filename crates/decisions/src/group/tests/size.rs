@@ -102,7 +102,8 @@ fn many_resolved_regular_expressions_are_written_in_several_batches() {
     );
 }
 
-/// All members have different subscriptions, so the assignment takes long. It is computed in the background, and may take several batches.
+/// All members have different subscriptions, so the assignment takes long. It is computed in the background, and may
+/// take several batches.
 #[test]
 fn large_groups_compute_their_target_assignment_in_the_background() {
     let at_once = ("group.consumer.assignment.interval.ms", "0");

@@ -20,7 +20,8 @@ fn heartbeats_with_a_wrong_member_epoch_are_fenced() {
         "The consumer group member has a greater member epoch (4) than the one known by the group coordinator (3). \
          The member must abandon all its partitions and rejoin."
     );
-    // A member that missed the response with its new epoch may send the previous one, but only with partitions that it was assigned.
+    // A member that missed the response with its new epoch may send the previous one, but only with partitions that it
+    // was assigned.
     assert_eq!(house.send(&owning("a", 2, &[(topic, &[0])])).unwrap().member_epoch, 3);
     for request in [owning("a", 2, &[(topic, &[0, 1])]), beat("a", 2), owning("a", 1, &[])] {
         assert_eq!(fenced(&mut house, request).error, ErrorCode::FencedMemberEpoch);

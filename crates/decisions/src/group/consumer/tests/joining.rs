@@ -42,7 +42,8 @@ fn the_first_member_gets_all_partitions_and_records_follow_kafkas_order() {
         house.timers,
         [(Timer::Session("a".into()), Uptime(START + 45_000))].into()
     );
-    // A heartbeat without changes writes no record. The response contains the assignment only if the request was a full one.
+    // A heartbeat without changes writes no record. The response contains the assignment only if the request was a full
+    // one.
     house.now += 5;
     let answer = house.send(&beat("a", 2)).unwrap();
     assert_eq!((given(&answer), house.log.len()), (None, 5));

@@ -1,6 +1,7 @@
 //! Random tests: clients join, leave, stop responding and miss responses, and a simple model checks the group.
 //!
-//! The model knows nothing of epochs or targets. It knows only which client reads which partition, and that no two clients may read the same one.
+//! The model knows nothing of epochs or targets. It knows only which client reads which partition, and that no two
+//! clients may read the same one.
 
 use crate::group::consumer::GroupState;
 use crate::group::consumer::testing::{House, beat};
@@ -151,7 +152,8 @@ impl Story {
         }
     }
 
-    /// Loading the log must give the same group, no matter how much was compacted and in which order the records remain.
+    /// Loading the log must give the same group, no matter how much was compacted and in which order the records
+    /// remain.
     fn reload(&mut self) {
         let end = self.house.log.len();
         let place = self.chance.below(end + 1);
@@ -196,7 +198,8 @@ impl Story {
         let Some(mut reader) = self.readers.get(id).cloned() else {
             return;
         };
-        // The client may need several heartbeats to stop reading revoked partitions. It starts with new ones only after that.
+        // The client may need several heartbeats to stop reading revoked partitions. It starts with new ones only after
+        // that.
         if self.chance.below(3) > 0 || reader.epoch == 0 {
             let reads: BTreeSet<_> = reader.reads.intersection(&reader.told).copied().collect();
             reader.says_all |= reads != reader.reads;

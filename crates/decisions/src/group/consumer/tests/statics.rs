@@ -1,4 +1,5 @@
-//! Static members that return with another member id and get their partitions back, and members of the classic protocol.
+//! Static members that return with another member id and get their partitions back, and members of the classic
+//! protocol.
 
 use crate::group::consumer::commit::Committer;
 use crate::group::consumer::member::MemberInfo;

@@ -1,4 +1,5 @@
-//! A topic is deleted and created again with the same name. The offsets of the old topic are removed, those of the new one stay.
+//! A topic is deleted and created again with the same name. The offsets of the old topic are removed, those of the new
+//! one stay.
 
 use crate::group::consumer::testing::Cluster;
 use crate::group::offsets::tests::transactions::{commit_as, fetch, request};
