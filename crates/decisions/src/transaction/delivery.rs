@@ -1,7 +1,11 @@
-//! Decides which transaction markers to send next: each to the leader of its partition, with one request per broker at a time.
+//! Decides which transaction markers to send next: each to the leader of its partition, with one request per broker at
+//! a time.
 //!
 //! If a broker does not accept a marker, it is sent again, perhaps to a new leader. A partition without a leader has
 //! to wait. A deleted partition needs no marker.
+//!
+//! The messenger calls `add` with new markers, `take_next` for a request to send, `answered` with its response, and
+//! `take_told` for the results to report to the coordinators.
 
 use crate::metadata::Image;
 use crate::transaction::{Marker, MarkersWritten};
@@ -20,13 +24,16 @@ const MOST_PARTITIONS: usize = 10_000;
 pub struct Source {
     /// Partition of `__transaction_state`.
     pub partition: PartitionId,
+    /// Leader epoch of that partition. Markers carry it as the coordinator epoch, so that brokers can refuse those of a
+    /// replaced coordinator.
     pub epoch: LeaderEpoch,
     /// Increases when the messenger asks for all unconfirmed markers again.
     pub round: u64,
 }
 
 impl Source {
-    /// Used when another broker has become the coordinator for this partition of `__transaction_state`, and sends the markers.
+    /// Used when another broker has become the coordinator for this partition of `__transaction_state`, and sends the
+    /// markers.
     pub fn none(partition: PartitionId, round: u64) -> Source {
         Source {
             partition,
@@ -36,7 +43,8 @@ impl Source {
     }
 }
 
-/// The marker of one transaction for the partitions that one broker leads.
+/// The marker of one transaction for the partitions that one broker leads. The caller passes the parcels of a request
+/// back to `Delivery::answered`.
 #[derive(Clone, Debug)]
 pub struct Parcel {
     source: Source,
@@ -48,6 +56,7 @@ pub struct Parcel {
 #[derive(Default)]
 struct Line {
     waiting: VecDeque<Parcel>,
+    /// Whether a request to this broker is in flight.
     is_being_told: bool,
 }
 
@@ -57,12 +66,15 @@ pub struct Delivery {
     lines: BTreeMap<NodeId, Line>,
     /// Markers to try again later, for example because their partition has no leader.
     later: Vec<Parcel>,
+    /// The current round of each partition of `__transaction_state`. Markers of other rounds are dropped.
     rounds: HashMap<PartitionId, u64>,
     /// Results that have not been reported to the coordinators yet, by partition of `__transaction_state`.
     told: BTreeMap<PartitionId, Vec<MarkersWritten>>,
 }
 
 impl Delivery {
+    /// Queues markers for the leaders of their partitions. A new round first drops the waiting markers of the same
+    /// coordinator, because it hands them all out again.
     pub fn add(&mut self, image: &Image, source: Source, markers: Vec<Marker>) {
         let round = self.rounds.entry(source.partition).or_default();
         if *round != source.round {
@@ -85,7 +97,8 @@ impl Delivery {
         }
     }
 
-    /// Sends each partition's marker to the partition's current leader.
+    /// Queues each partition's marker for the partition's current leader. A partition that no longer exists counts as
+    /// done.
     fn route(&mut self, image: &Image, parcel: Parcel) {
         let Parcel {
             source,
@@ -121,6 +134,7 @@ impl Delivery {
         self.know(source, &marker, gone);
     }
 
+    /// Notes that these partitions need no marker any more, for the next `take_told`.
     fn know(&mut self, source: Source, marker: &Marker, partitions: Vec<(CompactString, PartitionId)>) {
         if !partitions.is_empty() {
             self.told.entry(source.partition).or_default().push(MarkersWritten {
@@ -167,7 +181,8 @@ impl Delivery {
         Some((*broker, parcels))
     }
 
-    /// Handles a broker's response, or `None` if there was none.
+    /// Handles a broker's response, or `None` if there was none. Partitions that the broker has not confirmed are
+    /// postponed until `try_again`.
     pub fn answered(&mut self, broker: NodeId, parcels: Vec<Parcel>, answer: Option<WriteTxnMarkersResponse>) {
         if let Some(line) = self.lines.get_mut(&broker) {
             line.is_being_told = false;
@@ -196,6 +211,7 @@ impl Delivery {
     }
 }
 
+/// The error codes of a WriteTxnMarkers response, by producer, topic and partition.
 type Errors = HashMap<ProducerId, HashMap<CompactString, HashMap<PartitionId, ErrorCode>>>;
 
 fn errors_of(answer: WriteTxnMarkersResponse) -> Errors {
@@ -212,10 +228,12 @@ fn errors_of(answer: WriteTxnMarkersResponse) -> Errors {
     errors
 }
 
+/// Whether a partition that answered with this code needs no further attempt.
 fn knows_the_end(error: ErrorCode) -> bool {
     match error {
         ErrorCode::None => true,
-        // The producer already writes to this partition with a later epoch, which it gets only after this marker was written.
+        // The producer already writes to this partition with a later epoch, which it gets only after this marker was
+        // written.
         ErrorCode::InvalidProducerEpoch => true,
         // The partition's format does not support transactions, so it has no records of one.
         ErrorCode::UnsupportedForMessageFormat | ErrorCode::UnsupportedVersion => true,
@@ -223,6 +241,7 @@ fn knows_the_end(error: ErrorCode) -> bool {
     }
 }
 
+/// Builds the WriteTxnMarkers request for the parcels that `take_next` returned.
 pub fn request(parcels: &[Parcel]) -> WriteTxnMarkersRequest {
     let markers = parcels.iter().map(|parcel| {
         let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();

@@ -8,10 +8,13 @@ use ottla_base::types::{ErrorCode, Timestamp};
 use ottla_schema::describe_transactions_response::{TopicData, TransactionState};
 use std::ops::Bound;
 
-/// Maximum number of transactional ids that one step looks at, so that other requests to this coordinator can run in between.
+/// Maximum number of transactional ids that one step looks at, so that other requests to this coordinator can run in
+/// between.
 const MOST_AT_ONCE: usize = 5_000;
 
 impl Transactions {
+    /// The current state of one transactional id. Once the outcome is decided, only the partitions that still lack
+    /// their marker are listed.
     pub(in crate::transaction) fn describe(&self, transactional_id: CompactString) -> TransactionState {
         let Some(known) = self.known.get(&transactional_id) else {
             return TransactionState {

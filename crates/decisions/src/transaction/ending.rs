@@ -1,4 +1,5 @@
-//! EndTxn, transactions that the coordinator aborts by itself, and the steps until all partitions have received their markers.
+//! EndTxn, transactions that the coordinator aborts by itself, and the steps until all partitions have received their
+//! markers.
 
 use crate::transaction::state::State;
 use crate::transaction::transaction::Transaction;
@@ -14,10 +15,12 @@ use tracing::warn;
 enum Verdict {
     /// The transaction has already ended with this outcome. The client may have missed the response.
     Done,
+    /// Store the outcome, and then send the markers.
     Prepare,
 }
 
 impl Transactions {
+    /// Handles EndTxn. The producer is answered as soon as the outcome is stored; the markers are sent afterwards.
     pub(in crate::transaction) fn end(&mut self, turn: &mut Turn<'_>, end: &End) -> Reply {
         let Some(known) = self.known.get(&end.transactional_id) else {
             return Reply::Refused(ErrorCode::InvalidProducerIdMapping);
@@ -39,6 +42,8 @@ impl Transactions {
             Ok(Verdict::Prepare) => {}
             Err(error) => return Reply::Refused(error),
         }
+        // Ending the transaction takes the last epoch of this producer id, so the producer needs a new id for the next
+        // one.
         if end.version >= OWN_EPOCHS && known.is_exhausted() && end.fresh.is_none() {
             return Reply::NeedsProducerId;
         }
@@ -64,6 +69,7 @@ impl Transactions {
         self.prepare(turn, id, aborted)
     }
 
+    /// Stores the outcome of a transaction, and passes its marker to the messenger if that is waiting for one.
     fn prepare(&mut self, turn: &mut Turn<'_>, id: &CompactString, next: Transaction) -> Result<(), ErrorCode> {
         // A transaction without partitions needs no markers.
         let is_complete = next.partitions.is_empty();
@@ -102,6 +108,8 @@ impl Transactions {
         self.complete_if_all_know(turn, id);
     }
 
+    /// Stores a prepared transaction as complete once no partition lacks its marker. Only then can the producer begin
+    /// the next one.
     pub(in crate::transaction) fn complete_if_all_know(&self, turn: &mut Turn<'_>, id: &CompactString) {
         let known = self.known.get(id).filter(|known| known.state.is_prepared());
         let Some(known) = known.filter(|known| known.partitions.is_empty()) else {
@@ -113,6 +121,7 @@ impl Transactions {
         }
     }
 
+    /// Aborts a transaction that has been open for longer than its timeout.
     pub(in crate::transaction) fn timed_out(&mut self, turn: &mut Turn<'_>, id: &CompactString) {
         let is_open = |known: &Transaction| known.state == State::Ongoing;
         if holds(Rule::EndAbandoned)
@@ -123,7 +132,8 @@ impl Transactions {
                 "the transaction of {id} has timed out and cannot be aborted yet: {}",
                 error.text()
             );
-            // The topic may allow larger batches by then. Consumers with read_committed cannot get past this transaction until the abort succeeds.
+            // The topic may allow larger batches by then. Consumers with read_committed cannot get past this
+            // transaction until the abort succeeds.
             let again = turn.int("transaction.abort.timed.out.transaction.cleanup.interval.ms");
             turn.set_timer(Timer::Timeout(id.clone()), again);
         }
@@ -132,11 +142,14 @@ impl Transactions {
 
 /// Checks EndTxn if each transaction has its own epoch, so that a delayed request cannot end a newer transaction.
 fn judge(known: &Transaction, end: &End) -> Result<Verdict, ErrorCode> {
-    // Check this before the producer id. The producer may already use its next id, which becomes current here only when the transaction is complete.
+    // Check this before the producer id. The producer may already use its next id, which becomes current here only when
+    // the transaction is complete.
     if known.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }
     let (now, asked) = (known.producer, end.producer);
+    // Ending a transaction increases the epoch, so a repeated request is one epoch behind. If the epochs were used up,
+    // it has the previous producer id instead.
     let next = asked.epoch.checked_add(1).filter(|next| *next < ProducerEpoch::MAX);
     let of_last_producer = asked.id == known.previous_producer_id && next.is_none() && now.epoch == 0;
     if asked.id != now.id && !of_last_producer {

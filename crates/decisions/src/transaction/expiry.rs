@@ -5,16 +5,19 @@ use crate::transaction::{Timer, Transactions};
 use compact_str::CompactString;
 use std::ops::Bound;
 
-/// Maximum number of transactional ids that one step looks at, so that other requests to this coordinator can run in between.
+/// Maximum number of transactional ids that one step looks at, so that other requests to this coordinator can run in
+/// between.
 const MOST_AT_ONCE: usize = 5_000;
 
 impl Transactions {
+    /// Sets the timer for the next regular check, which starts with the first transactional id.
     pub(in crate::transaction) fn watch_unused(&self, turn: &mut Turn<'_>) {
         let interval = turn.int("transaction.remove.expired.transaction.cleanup.interval.ms");
         turn.set_timer(Timer::Expiry(CompactString::default()), interval.max(1));
     }
 
-    /// Removes unused transactional ids in several steps, so that other requests to this coordinator do not have to wait until all ids are checked.
+    /// Removes unused transactional ids in several steps, so that other requests to this coordinator do not have to
+    /// wait until all ids are checked.
     pub(in crate::transaction) fn forget_unused(&self, turn: &mut Turn<'_>, from: &str) {
         let unused_ms = i64::from(turn.int("transactional.id.expiration.ms"));
         let all = self.known.range::<str, _>((Bound::Included(from), Bound::Unbounded));

@@ -1,6 +1,10 @@
 //! Hanging transactions: open in a partition, although no coordinator will ever send a marker for them.
 //!
-//! They result only from lost records: a power failure has removed the marker from the partition, or the transaction from the coordinator's log.
+//! They result only from lost records: a power failure has removed the marker from the partition, or the transaction
+//! from the coordinator's log.
+//!
+//! A hanging transaction holds back the last stable offset, so consumers with read_committed cannot get past it. After
+//! such a failure the broker asks the coordinator for the `Fate` of each open transaction, and writes the marker again.
 
 use crate::transaction::state::State;
 use crate::transaction::transaction::Transaction;
@@ -21,7 +25,8 @@ pub enum Fate {
         /// Epoch for the marker.
         epoch: ProducerEpoch,
     },
-    /// The transaction has ended, but the coordinator cannot tell it from others of this producer that may have had another outcome.
+    /// The transaction has ended, but the coordinator cannot tell it from others of this producer that may have had
+    /// another outcome.
     Unclear,
     /// This coordinator does not know the transaction. Another coordinator may know it, or its record was lost.
     Unknown,
@@ -33,7 +38,8 @@ pub struct Unended {
     pub producer: Producer,
     pub topic: CompactString,
     pub partition: PartitionId,
-    /// Timestamp of the producer's last marker in the partition, or `NO_TIMESTAMP` if there is none; `None` if that is not known.
+    /// Timestamp of the producer's last marker in the partition, or `NO_TIMESTAMP` if there is none; `None` if that is
+    /// not known.
     pub last_marker: Option<Timestamp>,
     /// Timestamp of the transaction's first batch, set by the producer's clock; `NO_TIMESTAMP` if unknown.
     pub began: Timestamp,
@@ -52,7 +58,7 @@ pub struct Endings {
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
 }
 
-/// Consecutive transactions with the same outcome.
+/// The outcome of one transaction, or of several consecutive ones that ended in the same way.
 #[derive(Clone)]
 struct Ending {
     commit: bool,
@@ -70,8 +76,8 @@ impl Ending {
         let commit = transaction.state == State::PrepareCommit;
         let has_own_epoch = transaction.version >= OWN_EPOCHS;
         let decided = i32::from(transaction.producer.epoch);
-        // With a shared epoch, the record of a requested end has the epoch of the transaction. If the coordinator aborts the transaction itself, the
-        // record has the next epoch.
+        // With a shared epoch, the record of a requested end has the epoch of the transaction. If the coordinator
+        // aborts the transaction itself, the record has the next epoch.
         let epochs = match has_own_epoch {
             true => decided - 1..=decided - 1,
             false if commit => decided..=decided,
@@ -97,6 +103,7 @@ impl Ending {
 }
 
 impl Endings {
+    /// An empty history for a producer whose first record in the log has this epoch.
     pub(in crate::transaction) fn since(epoch: ProducerEpoch) -> Endings {
         Endings {
             since: epoch,
@@ -117,7 +124,8 @@ impl Endings {
         }
     }
 
-    /// `may_be_current` means that the producer's current transaction includes the partition.
+    /// Finds the ending that belongs to this open transaction. Returns `None` if none is known for its partition and
+    /// epoch. `may_be_current` means that the producer's current transaction includes the partition.
     fn of(&self, unended: &Unended, may_be_current: bool) -> Option<Fate> {
         let endings = self.partitions.get(&(unended.topic.clone(), unended.partition))?;
         let epoch = unended.producer.epoch;
@@ -127,8 +135,8 @@ impl Endings {
         let ending = match unended.last_marker {
             _ if !shares_epoch => possible.next(),
             None => return Some(Fate::Unclear),
-            // The producer has written here before, and the partition has forgotten it. Only the timestamp could tell the
-            // current transaction from an earlier one, but a client may set that to any time.
+            // The producer has written here before, and the partition has forgotten it. Only the timestamp could tell
+            // the current transaction from an earlier one, but a client may set that to any time.
             Some(NO_TIMESTAMP) if may_be_current && !unended.is_first_of_epoch => None,
             // The partition may have dropped the producer's state, or may have been created again. Then earlier
             // transactions say nothing about this one.
@@ -136,7 +144,8 @@ impl Endings {
                 let skew = if may_be_current { 0 } else { LARGEST_SKEW_MS };
                 possible.find(|ending| ending.decided >= unended.began.saturating_sub(skew))
             }
-            // The partition has the markers of all transactions that were decided earlier, even if the clock was set back since.
+            // The partition has the markers of all transactions that were decided earlier, even if the clock was set
+            // back since.
             Some(last_marker) => {
                 let latest_first = endings.iter().rev().filter(is_possible);
                 latest_first.take_while(|ending| ending.decided > last_marker).last()
@@ -154,6 +163,8 @@ impl Endings {
 }
 
 impl Transactions {
+    /// Tells how an open transaction will end or has ended. It uses the producer's current transaction, and the endings
+    /// that were found in the log when it was loaded.
     pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
         let producer = unended.producer;
         let endings = self.endings.get(&producer.id);
@@ -164,6 +175,7 @@ impl Transactions {
             // The transactional id may have a new producer id in the meantime.
             return ended.unwrap_or(Fate::Unknown);
         };
+        // By how many epochs the coordinator is ahead of the records in the partition.
         let ahead = i32::from(known.producer.epoch) - i32::from(producer.epoch);
         let owns_epoch = known.version >= OWN_EPOCHS;
         // The partition would refuse a marker with an epoch that is too old, and the transaction would stay open.

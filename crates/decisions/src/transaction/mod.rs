@@ -3,6 +3,11 @@
 //! This state machine does not send any markers. A separate task, the messenger, asks it for markers with
 //! `Command::Due`, sends them to the partition leaders, and reports the results with `Command::MarkersWritten`. A
 //! marker is handed out only after the outcome of its transaction is committed.
+//!
+//! A transaction is a two-phase commit. The producer registers each partition before it writes there (`producing.rs`).
+//! EndTxn stores the outcome in this coordinator's log, which makes it final (`ending.rs`). Then every partition gets a
+//! commit or abort marker (`delivery.rs`), and the transaction is stored as complete. Begin with `transaction.rs`,
+//! which has these changes of state.
 
 pub mod delivery;
 mod describing;
@@ -36,10 +41,12 @@ pub use transactions::{Timer, Transactions};
 /// A request to the transaction coordinator.
 pub enum Command {
     Begin(Begin),
-    /// AddPartitionsToTxn, with the client's `transaction.version`.
+    /// AddPartitionsToTxn, with the client's `transaction.version`. The first partition begins a transaction.
     AddPartitions(AddPartitionsToTxnTransaction, i16),
     End(End),
+    /// DescribeTransactions for one transactional id.
     Describe(CompactString),
+    /// One page of ListTransactions, starting with this transactional id.
     List(Arc<Filter>, CompactString),
     /// Asks for the outcome of a transaction that is still open in a partition.
     Fate(Unended),
@@ -50,6 +57,7 @@ pub enum Command {
         round: u64,
         is_first: bool,
     },
+    /// The messenger reports partitions that need no marker any more.
     MarkersWritten(Arc<[MarkersWritten]>),
 }
 
@@ -57,6 +65,7 @@ pub enum Command {
 #[derive(Clone, Debug)]
 pub struct Begin {
     pub transactional_id: CompactString,
+    /// The producer's `transaction.timeout.ms`. The coordinator aborts a transaction that stays open for longer.
     pub timeout_ms: i32,
     /// The producer's current id and epoch, if it recovers from an error.
     pub held: Option<Producer>,
@@ -69,13 +78,15 @@ pub struct Begin {
 pub struct End {
     pub transactional_id: CompactString,
     pub producer: Producer,
+    /// `true` commits the transaction, and `false` aborts it.
     pub commit: bool,
+    /// The `transaction.version` that the client follows, not the version of the request.
     pub version: i16,
     /// An unused producer id, as in `Begin`.
     pub fresh: Option<ProducerId>,
 }
 
-/// The response to a `Command`.
+/// The response to a `Command`. InitProducerId and EndTxn get one of the first three variants.
 pub enum Reply {
     /// The producer's id and epoch from now on.
     Producer(Producer),
@@ -87,7 +98,9 @@ pub enum Reply {
     Described(TransactionState),
     Listed(Listed),
     Fate(Fate),
+    /// The markers that the messenger must send. Never empty.
     Due(Vec<Marker>),
+    /// The reply to `Command::MarkersWritten`.
     Done,
 }
 
@@ -96,6 +109,7 @@ pub enum Reply {
 pub struct Filter {
     pub states: HashSet<CompactString>,
     pub producer_ids: HashSet<ProducerId>,
+    /// Only transactions that began more than this long ago.
     pub longer_than_ms: Option<i64>,
 }
 
@@ -116,10 +130,12 @@ pub struct Listed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
     pub transactional_id: CompactString,
+    /// The producer id and epoch to write into the marker.
     pub producer: Producer,
     /// When the outcome was decided. Transactions that share an epoch differ only in this time.
     pub decided: Timestamp,
     pub commit: bool,
+    /// The `transaction.version` under which the transaction ended.
     pub version: i16,
     pub partitions: Vec<(CompactString, PartitionId)>,
 }
@@ -129,7 +145,9 @@ pub struct Marker {
 pub struct MarkersWritten {
     pub transactional_id: CompactString,
     pub producer: Producer,
+    /// Copied from `Marker::decided`, to identify the transaction.
     pub decided: Timestamp,
+    /// The round in which the marker was handed out. Confirmations from earlier rounds are ignored.
     pub round: u64,
     pub partitions: Vec<(CompactString, PartitionId)>,
 }

@@ -9,6 +9,8 @@ use ottla_base::types::ErrorCode;
 use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 
 impl Transactions {
+    /// Handles InitProducerId: gives the producer the next epoch, or a new producer id if the epochs are used up. An
+    /// open transaction of an earlier producer is aborted first.
     pub(in crate::transaction) fn begin(&mut self, turn: &mut Turn<'_>, begin: &Begin) -> Reply {
         let id = &begin.transactional_id;
         let made;
@@ -20,6 +22,7 @@ impl Transactions {
                 &made
             }
         };
+        // The previous transaction must have all its markers first. The client retries after this error.
         if known.state.is_prepared() {
             return Reply::Refused(ErrorCode::ConcurrentTransactions);
         }
@@ -75,6 +78,9 @@ impl Transactions {
         }
     }
 
+    /// Handles AddPartitionsToTxn. The first partition begins the transaction and starts its timeout. With
+    /// `verify_only`, a partition leader only asks whether the partitions belong to the transaction (KIP-890).
+    ///
     /// Returns an error code for each partition, or one error for the whole request.
     pub(in crate::transaction) fn add_partitions(
         &self,
@@ -99,7 +105,8 @@ impl Transactions {
             };
             return Ok(are_known.into_iter().map(said).collect());
         }
-        // With a shared epoch, the request may be for a newer transaction than the known one, so write a record in any case. See `end`.
+        // With a shared epoch, the request may be for a newer transaction than the known one, so write a record in any
+        // case. See `end`.
         if known.state != State::Ongoing || are_known.contains(&false) || version < OWN_EPOCHS {
             let mut more = Partitions::new();
             for topic in request.topics {

@@ -1,4 +1,7 @@
 //! The records of `__transaction_state`: the latest state of each transactional id, or a tombstone.
+//!
+//! A key is the record type in two bytes and the transactional id. A value begins with its version in two bytes. Each
+//! record holds the whole state, so compaction needs to keep only the last one of each id.
 
 use crate::transaction::state::State;
 use crate::transaction::transaction::{NO_EPOCH, Partitions, Producer, Transaction};
@@ -16,7 +19,8 @@ use ottla_schema::writer::Writer;
 pub struct Record {
     pub transactional_id: CompactString,
     pub transaction: Option<Transaction>,
-    /// Version of the record's value. With `transaction.version` 0 only version 0 may be written, because older brokers cannot read another.
+    /// Version of the record's value. With `transaction.version` 0 only version 0 may be written, because older brokers
+    /// cannot read another.
     pub version: i16,
     /// Whether a messenger sends the markers as soon as this record is committed. Not written to the log: after a
     /// restart, all markers are sent again.

@@ -5,14 +5,19 @@
 pub enum State {
     /// The producer has its id and epoch, but has not begun a transaction yet.
     Empty,
+    /// The producer has added at least one partition, and has not ended the transaction yet.
     Ongoing,
     /// The transaction will be committed. Some partitions have not received their marker yet.
     PrepareCommit,
+    /// The transaction will be aborted. Some partitions have not received their marker yet.
     PrepareAbort,
+    /// Every partition has its commit marker. The producer can begin the next transaction.
     CompleteCommit,
+    /// Every partition has its abort marker. The producer can begin the next transaction.
     CompleteAbort,
 }
 
+/// Each state with its number in the log and its name in responses.
 const ALL: [(State, i8, &str); 6] = [
     (State::Empty, 0, "Empty"),
     (State::Ongoing, 1, "Ongoing"),
@@ -26,6 +31,7 @@ const ALL: [(State, i8, &str); 6] = [
 const FLEETING: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 impl State {
+    /// The state's number in the log. It relies on the variants being declared in the order of those numbers.
     pub fn id(self) -> i8 {
         self as i8
     }

@@ -1,4 +1,9 @@
-//! One transactional id: its producer and the state of its transaction. Each step returns the complete next state, which is then written to the log.
+//! One transactional id: its producer and the state of its transaction. Each step returns the complete next state,
+//! which is then written to the log.
+//!
+//! A transaction goes from Empty or a Complete state to Ongoing, then to PrepareCommit or PrepareAbort, and then to the
+//! matching Complete state. Epochs have only 16 bits. When they are used up, the transactional id gets a new producer
+//! id and starts again at epoch 0.
 
 use crate::transaction::state::State;
 use compact_str::CompactString;
@@ -6,6 +11,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{NO_PRODUCER_ID, NO_TIMESTAMP, PartitionId, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Stands for no epoch, as before the first InitProducerId.
 pub const NO_EPOCH: ProducerEpoch = -1;
 /// Highest epoch that a producer can get. The one after it is reserved for fencing this producer.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
@@ -23,6 +29,7 @@ pub struct Producer {
     pub epoch: ProducerEpoch,
 }
 
+/// The partitions of a transaction, by topic name.
 pub type Partitions = BTreeMap<CompactString, BTreeSet<PartitionId>>;
 
 /// The state of a transactional id.
@@ -35,12 +42,15 @@ pub struct Transaction {
     pub next_producer_id: ProducerId,
     /// The previous epoch, if its producer may have missed the response with the current one. Not written to the log.
     pub last_epoch: ProducerEpoch,
+    /// How long a transaction may stay open, as the producer asked for with InitProducerId.
     pub timeout_ms: i32,
     pub state: State,
     /// Partitions of the transaction. Once the outcome is decided, only those that have not received their marker
     /// yet. Removing them writes no record.
     pub partitions: Partitions,
+    /// When the current or last transaction began; `NO_TIMESTAMP` if there was none since InitProducerId.
     pub started: Timestamp,
+    /// When the state last changed. An unused transactional id expires relative to this time.
     pub updated: Timestamp,
     /// The client's `transaction.version`.
     pub version: i16,
@@ -66,6 +76,7 @@ impl Transaction {
         }
     }
 
+    /// Whether the producer id has no epoch left to give to a producer, so that a new id is needed.
     pub fn is_exhausted(&self) -> bool {
         self.producer.epoch >= LAST_EPOCH
     }
@@ -76,6 +87,7 @@ impl Transaction {
         self.producer.epoch == NO_EPOCH || held.id == self.producer.id || has_succeeded
     }
 
+    /// Whether a transaction has begun and is not complete. The transactional id must not expire meanwhile.
     pub fn is_under_way(&self) -> bool {
         self.state == State::Ongoing || self.state.is_prepared()
     }
@@ -100,7 +112,8 @@ impl Transaction {
             .is_some_and(|known| known.contains(&partition))
     }
 
-    /// Copies the fields that stay the same in each step.
+    /// The common part of all steps: a copy with the new state and time, which remembers the current producer id as the
+    /// previous one.
     fn step(&self, state: State, now: Timestamp) -> Transaction {
         Transaction {
             previous_producer_id: self.producer.id,
@@ -110,6 +123,7 @@ impl Transaction {
         }
     }
 
+    /// The state after InitProducerId, in which no transaction is open.
     fn idle(&self, timeout_ms: i32, now: Timestamp) -> Transaction {
         Transaction {
             timeout_ms,
@@ -119,15 +133,17 @@ impl Transaction {
         }
     }
 
-    /// InitProducerId: the next epoch for this producer id. `held` is the epoch of a producer that recovers from an error. `None` if that producer
-    /// was fenced.
+    /// InitProducerId: the next epoch for this producer id. `held` is the epoch of a producer that recovers from an
+    /// error. `None` if that producer was fenced.
     pub fn with_next_epoch(&self, held: Option<ProducerEpoch>, timeout_ms: i32, now: Timestamp) -> Option<Transaction> {
         let (epoch, last) = (self.producer.epoch, self.last_epoch);
         let (epoch, last) = match held {
             // The producer missed the response to an earlier request.
             Some(held) if epoch != NO_EPOCH && held != epoch => (held == last).then_some((epoch, last))?,
             _ if self.is_exhausted() => return None,
+            // A new producer takes over, and the old epoch is fenced for good.
             None => (epoch + 1, NO_EPOCH),
+            // The same producer asks for a new epoch. Its old one is remembered in case it has to repeat the request.
             Some(_) => (epoch + 1, epoch),
         };
         let mut next = self.idle(timeout_ms, now);
@@ -136,7 +152,8 @@ impl Transaction {
         Some(next)
     }
 
-    /// Starts with a new producer id, because the epochs of the current one are used up.
+    /// Starts with a new producer id, because the epochs of the current one are used up. With `remember`, the old epoch
+    /// is kept as `last_epoch`, so that the producer can repeat its request.
     pub fn with_next_producer(&self, id: ProducerId, remember: bool, timeout_ms: i32, now: Timestamp) -> Transaction {
         let mut next = self.idle(timeout_ms, now);
         next.producer = Producer { id, epoch: 0 };
@@ -144,6 +161,7 @@ impl Transaction {
         next
     }
 
+    /// AddPartitionsToTxn: adds partitions, and begins a transaction if none is open.
     pub fn with_partitions(&self, more: Partitions, version: i16, now: Timestamp) -> Transaction {
         let mut next = self.step(State::Ongoing, now);
         if self.state != State::Ongoing {

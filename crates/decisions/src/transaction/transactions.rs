@@ -1,4 +1,5 @@
-//! All transactional ids of one partition of `__transaction_state`. Passes commands, timers and records to the right one.
+//! All transactional ids of one partition of `__transaction_state`. Passes commands, timers and records to the right
+//! one.
 
 use crate::metadata::World;
 use crate::transaction::hanging::Endings;
@@ -23,9 +24,11 @@ pub enum Timer {
     Expiry(CompactString),
 }
 
-/// State of the transaction coordinator. A messenger is the task that sends transaction markers to the partition leaders.
+/// State of the transaction coordinator. A messenger is the task that sends transaction markers to the partition
+/// leaders.
 #[derive(Default)]
 pub struct Transactions {
+    /// The state of each transactional id.
     pub(in crate::transaction) known: BTreeMap<CompactString, Transaction>,
     /// Transactional ids with markers that no messenger has taken yet.
     pub(in crate::transaction) due: BTreeSet<CompactString>,
@@ -33,10 +36,13 @@ pub struct Transactions {
     pub(in crate::transaction) taken: BTreeSet<CompactString>,
     /// The messenger that waits for markers.
     pub(in crate::transaction) messenger: Option<Ticket>,
-    /// Round of the current messenger. Confirmations of an earlier round are ignored, because all markers are sent again.
+    /// Round of the current messenger. Confirmations of an earlier round are ignored, because all markers are sent
+    /// again.
     pub(in crate::transaction) round: u64,
-    /// How transactions have ended, as far as the log contained it when it was loaded. The entries of a producer are dropped at its next transaction.
+    /// How transactions have ended, as far as the log contained it when it was loaded. The entries of a producer are
+    /// dropped at its next transaction.
     pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
+    /// `false` while the log is being loaded. Only then does `apply` collect `endings`.
     is_loaded: bool,
 }
 
@@ -48,6 +54,8 @@ impl Transactions {
         Transactions::default()
     }
 
+    /// Gives the messenger the markers that are due, or lets it wait for the next one. In a new round, the markers that
+    /// were taken before are due again.
     fn due(&mut self, turn: &mut Turn<'_>, ticket: Ticket, round: u64) {
         if round != self.round {
             self.round = round;

@@ -13,7 +13,7 @@ const FRAME: usize = 256;
 /// Maximum length of a transactional id. Strings in a key have a two-byte length.
 const LONGEST_ID: usize = i16::MAX as usize;
 
-/// The state of the cluster, and the decision that is being made.
+/// A turn of the transaction coordinator. It counts the bytes of its records, because they must all fit into one batch.
 pub type Turn<'a> = crate::turn::Turn<'a, Transactions>;
 
 impl<'a> Turn<'a> {
@@ -26,9 +26,11 @@ impl<'a> Turn<'a> {
         self.world.image.feature(feature::TRANSACTION_VERSION)
     }
 
-    /// Writes a transaction's new state. Returns an error if it does not fit into the batch.
+    /// Writes a transaction's new state. Returns an error if it does not fit into the batch. For `is_taken`, see
+    /// `Record::is_taken`.
     pub fn write(&mut self, id: &CompactString, transaction: Transaction, is_taken: bool) -> Result<(), ErrorCode> {
         self.take_room(id, transaction.size())?;
+        // Version 1 of the record is needed for the tagged fields, such as the next producer id.
         let needs_latest = self.version() > 0 || transaction.version >= OWN_EPOCHS;
         let record = Record {
             transactional_id: id.clone(),
@@ -40,6 +42,7 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
+    /// Writes the tombstone of a transactional id. Returns an error if it does not fit into the batch.
     pub fn forget(&mut self, id: &CompactString) -> Result<(), ErrorCode> {
         self.take_room(id, 0)?;
         self.decision.records.push(Record {

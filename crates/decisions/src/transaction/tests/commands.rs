@@ -106,7 +106,8 @@ fn end_txn_responses_depend_on_state_epoch_and_transaction_version() {
     const FENCED: Result<i16, ErrorCode> = Err(ErrorCode::ProducerFenced);
     const INVALID: Result<i16, ErrorCode> = Err(ErrorCode::InvalidTxnState);
     const BUSY: Result<i16, ErrorCode> = Err(ErrorCode::ConcurrentTransactions);
-    // Requests: abort and commit with the previous epoch, then abort and commit with the current epoch. The result is the producer's next epoch.
+    // Requests: abort and commit with the previous epoch, then abort and commit with the current epoch. The result is
+    // the producer's next epoch.
     for (version, state, [old_abort, old_commit, abort, commit]) in [
         (2, "Empty", [FENCED, FENCED, Ok(1), INVALID]),
         (2, "Ongoing", [FENCED, FENCED, Ok(1), Ok(1)]),
@@ -231,7 +232,8 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
         Err(ErrorCode::InvalidProducerIdMapping)
     );
 
-    // The last epoch is used up by a new producer, by a producer that recovers, and after a transaction that was aborted at the last epoch.
+    // The last epoch is used up by a new producer, by a producer that recovers, and after a transaction that was
+    // aborted at the last epoch.
     for (held, is_open) in [(false, false), (true, false), (false, true)] {
         let mut driver = Driver::new();
         (0..=LAST_EPOCH).for_each(|_| assert!(driver.begin("x", None).is_ok()));

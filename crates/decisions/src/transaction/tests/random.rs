@@ -129,7 +129,8 @@ impl Story {
         });
     }
 
-    /// Writes a record as a partition leader does: the first record of a transaction is accepted only if the coordinator knows the transaction.
+    /// Writes a record as a partition leader does: the first record of a transaction is accepted only if the
+    /// coordinator knows the transaction.
     fn write(&mut self) {
         let Some(writer) = self.any_writer() else { return };
         let index = self.chance.below(PARTITIONS);
