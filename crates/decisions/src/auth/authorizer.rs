@@ -1,4 +1,8 @@
 //! Authorization by the cluster's ACLs, with the rules of Kafka's StandardAuthorizer.
+//!
+//! A super user may do everything. For other users, a matching ACL that denies wins over one that allows. If none
+//! matches, the operation is denied, unless the resource has no ACLs at all and `allow.everyone.if.no.acl.found` is
+//! set.
 
 use crate::auth::resource::{Operation, PatternType, Permission, Resource, ResourceType};
 use crate::metadata::acls::WILDCARD;
@@ -8,10 +12,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-/// A resource name that nobody uses, from Kafka. It finds out whether a user has a right on all resources of a type.
+/// An arbitrary resource name, the same as in Kafka. `judge_any` tries it first, to catch rights that hold for any
+/// name: those of super users, wildcards and resources without ACLs.
 const NAMELESS: &str = "hardcode";
 
-/// Settings that do not change while a node runs.
+/// Decides requests by the ACLs in the metadata image. It holds only the settings that do not change while a node runs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Authorizer {
     /// Principals that may do everything, written `Type:name`.
@@ -32,8 +37,9 @@ pub struct Asker {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rule<'a> {
     SuperUser,
+    /// This ACL has allowed or denied the operation.
     Acl(&'a Acl),
-    /// No ACL allows or denies the operation.
+    /// No ACL allows or denies the operation. The value says whether it is allowed anyway.
     Default(bool),
 }
 
@@ -74,7 +80,8 @@ impl Authorizer {
         }))
     }
 
-    /// Decides whether the operation is allowed. An ACL that denies it takes precedence over all that allow it.
+    /// Decides whether the operation is allowed. An ACL that denies it takes precedence over all that allow it. The
+    /// result names the deciding rule, for the audit log; `Rule::allows` gives the answer.
     pub fn judge<'a>(&self, acls: &'a Acls, asker: &Asker, operation: Operation, resource: Resource<'_>) -> Rule<'a> {
         if self.super_users.contains(&asker.principal) {
             return Rule::SuperUser;
@@ -145,7 +152,8 @@ fn is_at(acl: &Acl, host: IpAddr) -> bool {
         .is_ok_and(|written: IpAddr| written.to_canonical() == host)
 }
 
-/// Whether an entry applies to an operation. The right to read, write, delete or alter includes the right to describe; a denial does not.
+/// Whether an entry applies to an operation. The right to read, write, delete or alter includes the right to describe;
+/// a denial does not.
 fn covers(acl: &Acl, operation: Operation) -> bool {
     use Operation::*;
     let implied: &[Operation] = match operation {

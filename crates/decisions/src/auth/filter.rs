@@ -7,7 +7,7 @@ use ottla_base::types::Uuid;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// A filter. `None` and `Any` match everything.
+/// Selects ACLs by their fields. An ACL must match in all of them; `None` and `Any` match everything.
 #[derive(Clone, Copy, Debug)]
 pub struct Filter<'a> {
     pub resource_type: ResourceType,
@@ -20,8 +20,8 @@ pub struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    /// Entries that match. If the filter names a resource or a principal, only entries for it are looked at, because one request may have many
-    /// filters.
+    /// Entries that match. If the filter names a resource or a principal, only entries for it are looked at, because
+    /// one request may have many filters.
     pub fn among<'a>(&'a self, acls: &'a Acls) -> impl Iterator<Item = (&'a Uuid, &'a Arc<Acl>)> {
         let candidates: Box<dyn Iterator<Item = _> + 'a> = match (self.resource_name, self.principal) {
             (Some(name), _) if self.pattern_type != PatternType::Match => {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 /// A login module with its options. `Debug` hides the options, because they contain passwords.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
+    /// The Java class name of the login module. It tells which SASL mechanisms the login is for.
     pub module: String,
     pub options: BTreeMap<String, String>,
 }
@@ -17,7 +18,8 @@ impl std::fmt::Debug for Login {
     }
 }
 
-/// Parses the value of `sasl.jaas.config`, which contains one login. Error messages contain no values, because they may be secret.
+/// Parses the value of `sasl.jaas.config`, which contains one login. Error messages contain no values, because they may
+/// be secret.
 pub fn parse(text: &str) -> Result<Login, String> {
     let mut words = Words::of(text);
     let mut logins = Vec::new();
@@ -34,6 +36,8 @@ pub fn parse(text: &str) -> Result<Login, String> {
     }
 }
 
+/// Parses one login after its module name: the control flag, then `key=value` options up to the semicolon. The flag is
+/// checked but not used.
 fn login(module: Word, words: &mut Words<'_>) -> Result<Login, String> {
     let module = match module {
         Word::Text(module) => module,

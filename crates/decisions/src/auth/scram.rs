@@ -1,4 +1,9 @@
-//! The keys and signatures of SCRAM (RFC 5802). Only keys that are derived from a password are stored, never the password.
+//! The keys and signatures of SCRAM (RFC 5802). Only keys that are derived from a password are stored, never the
+//! password.
+//!
+//! The password is salted with PBKDF2. Two HMACs of the result are the ClientKey and the ServerKey. The server stores
+//! the ServerKey, and a hash of the ClientKey that is called StoredKey. `sasl/scram.rs` has the exchange in which they
+//! are used.
 
 use hmac::{Hmac, KeyInit, Mac};
 use ring::{digest, pbkdf2};
@@ -81,14 +86,17 @@ impl Mechanism {
         salted
     }
 
+    /// StoredKey in RFC 5802: the hash of the ClientKey. It can verify a client's proof, but is not enough to make one.
     pub fn stored_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hash(&self.hmac(salted_password, &[b"Client Key"]))
     }
 
+    /// ServerKey in RFC 5802. The server signs with it to prove that it has the user's credential.
     pub fn server_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hmac(salted_password, &[b"Server Key"])
     }
 
+    /// The HMAC of `text` under `key`, with this mechanism's hash function.
     pub fn sign(self, key: &[u8], text: &[u8]) -> Vec<u8> {
         self.hmac(key, &[text])
     }
@@ -103,7 +111,8 @@ impl Mechanism {
             .collect()
     }
 
-    /// Computes the stored key from a proof. It equals the known one if the client knows the password and has signed this text.
+    /// Computes the stored key from a proof. It equals the known one if the client knows the password and has signed
+    /// this text.
     pub fn key_behind(self, proof: &[u8], stored_key: &[u8], text: &[u8]) -> Vec<u8> {
         let signature = self.sign(stored_key, text);
         if proof.len() != signature.len() {

@@ -1,4 +1,5 @@
-//! Delegation tokens (KIP-48): a user creates a token with which others can log in as this user for a limited time, without the password.
+//! Delegation tokens (KIP-48): a user creates a token with which others can log in as this user for a limited time,
+//! without the password.
 
 use crate::auth::scram::{FEWEST_ITERATIONS, Mechanism};
 use crate::metadata::{DelegationToken, ScramCredential};
@@ -23,7 +24,8 @@ impl Secret<'_> {
         Mechanism::Sha512.sign(self.0.as_bytes(), token_id.as_bytes())
     }
 
-    /// The signature, as text, is the token's password.
+    /// The SCRAM credential with which a login by this token is checked. The password is the token's signature in
+    /// Base64.
     pub fn credential(&self, token_id: &str, hash: Mechanism) -> ScramCredential {
         let password = BASE64_STANDARD.encode(self.sign(token_id));
         // The token id is unique and its signature unpredictable, so a random salt adds nothing.
@@ -38,6 +40,7 @@ impl Secret<'_> {
     }
 }
 
+/// Whether the token has passed its expiry time or its maximum lifetime.
 pub fn is_expired(token: &DelegationToken, now: Timestamp) -> bool {
     token.max_timestamp < now || token.expiration_timestamp < now
 }

@@ -1,4 +1,5 @@
-//! A token bucket, as in Kafka's controller mutation quota (KIP-599). It may be overdrawn by one request, because such requests are rare but large.
+//! A token bucket, as in Kafka's controller mutation quota (KIP-599). It may be overdrawn by one request, because such
+//! requests are rare but large.
 
 use crate::quota::Windows;
 use ottla_base::clock::Uptime;
@@ -11,6 +12,8 @@ pub struct Bucket {
 }
 
 impl Bucket {
+    /// The content of the bucket now; negative if it is overdrawn. It refills at `per_second`, up to the quota of all
+    /// windows together.
     fn level(&self, per_second: f64, windows: Windows, now: Uptime) -> f64 {
         let most = per_second * windows.count as f64 * (windows.length_ms as f64 / 1_000.0);
         let held = self

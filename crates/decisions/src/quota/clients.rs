@@ -1,4 +1,8 @@
 //! Finds the quota of a client, and the clients that share it.
+//!
+//! A quota can be set for a user, a client id or both, and for the default of each. A `Meter` sums up the usage of all
+//! clients that share a quota. If their rate is above the limit, the client is delayed for as long as it takes to bring
+//! the rate back down. Each node measures by itself.
 
 use crate::metadata::{Image, QuotaEntity};
 use crate::quota::Windows;
@@ -13,7 +17,9 @@ use std::net::{IpAddr, Ipv4Addr};
 /// Kinds of quotas, with their keys in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
+    /// Bytes that the client produces.
     Produce,
+    /// Bytes that the client fetches.
     Fetch,
     /// Request handler time, in percent of one thread.
     Request,
@@ -32,7 +38,8 @@ impl Use {
     }
 }
 
-/// The clients that share one quota: those of a user, those with a client id, or those with a certain user and client id.
+/// The clients that share one quota: those of a user, those with a client id, or those with a certain user and client
+/// id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Sharers {
     /// For connection quotas, this is the client's IP address.
@@ -63,7 +70,7 @@ pub struct Quota {
     pub sharers: Sharers,
 }
 
-/// The most specific quota that a client has.
+/// The most specific quota that applies to a client, or `None` if it has no limit.
 pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Quota> {
     // Most clusters have no quotas.
     image.quotas().next()?;
@@ -71,6 +78,8 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
         Some(Some(CompactString::from(user))),
         Some(Some(CompactString::from(client_id))),
     );
+    // Each level is a user and a client id, in Kafka's order of precedence. `usual` is the default entity, and `None`
+    // means that the quota does not have this part.
     let usual = Some(None);
     let levels = [
         (&own_user, &own_id),
@@ -87,6 +96,7 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
         let id_part = of_id.clone().map(|name| ("client-id".into(), name));
         let entity = QuotaEntity::new(user_part.into_iter().chain(id_part));
         let limit = *image.quota(&entity)?.get(what.key())?;
+        // A default quota is not shared by all clients: each user or client id gets one of its own.
         let sharers = Sharers::new(of_user.as_ref().map(|_| user), of_id.as_ref().map(|_| client_id));
         Some(Quota { limit, sharers })
     })
@@ -130,7 +140,9 @@ const WATCHED_MS: i64 = 3_600_000;
 /// Usage of the clients that share a quota, and their delays.
 #[derive(Default)]
 pub struct Used {
+    /// Bytes or request time, depending on the kind of quota.
     amounts: Samples,
+    /// The delays that these clients got. Only metrics use them.
     pauses: Samples,
     latest: Uptime,
 }
@@ -169,6 +181,7 @@ fn forget_half<T: Weigh>(used: &mut HashMap<Sharers, T>) {
 /// Measures the usage of one kind of quota by all clients of a node.
 pub struct Meter<T> {
     windows: Windows,
+    /// The usage of each set of clients, and the number of entries at which old ones are removed next.
     used: Mutex<(HashMap<Sharers, T>, usize)>,
 }
 
@@ -181,6 +194,8 @@ impl<T: Default + Weigh> Meter<T> {
         }
     }
 
+    /// Runs `act` on the entry for this quota, which is created if necessary. If the map has grown too large, it first
+    /// removes the entries that `is_old` accepts.
     fn with<R>(&self, quota: &Quota, is_old: impl Fn(&T) -> bool, act: impl FnOnce(&mut T) -> R) -> R {
         let (used, many) = &mut *self.used.lock();
         if used.len() >= *many {
@@ -194,7 +209,7 @@ impl<T: Default + Weigh> Meter<T> {
     }
 }
 
-/// What the clients that share a quota have used recently.
+/// The recent usage of the clients that share a quota, for metrics.
 pub struct RecentUse {
     pub sharers: Sharers,
     pub per_second: f64,
@@ -227,7 +242,8 @@ impl Meter<Used> {
         self.used(quota, now, |used| used.pauses.note(pause_ms.into(), watched, now));
     }
 
-    /// Recent usage per second and average delay in milliseconds, for metrics. The number of clients with made-up names is limited.
+    /// Recent usage per second and average delay in milliseconds, for metrics. The number of clients with made-up names
+    /// is limited.
     pub fn seen(&self, watched: Windows, now: Uptime) -> Vec<RecentUse> {
         let (used, _) = &mut *self.used.lock();
         used.retain(|_, one| now - one.latest < WATCHED_MS);
@@ -249,7 +265,8 @@ impl Meter<Used> {
 }
 
 impl Meter<Bucket> {
-    /// Takes the amount if the bucket is not overdrawn, or in any case if `must` is set. Returns how many milliseconds the bucket stays overdrawn.
+    /// Takes the amount if the bucket is not overdrawn, or in any case if `must` is set. Returns how many milliseconds
+    /// the bucket stays overdrawn.
     pub fn take(&self, quota: &Quota, amount: f64, must: bool, now: Uptime) -> i64 {
         let (limit, windows) = (quota.limit, self.windows);
         self.with(

@@ -1,4 +1,7 @@
 //! Recent usage, measured as in Kafka: one sum for each of the latest time windows.
+//!
+//! The rate is the sum of these windows divided by the time that they cover. So a client may exceed its limit for a
+//! moment, as long as its average over all windows stays below it.
 
 use crate::quota::Windows;
 use ottla_base::clock::Uptime;
@@ -11,6 +14,7 @@ pub struct Samples {
     used: VecDeque<Window>,
 }
 
+/// The usage in one time window. A window begins with its first amount, not at a fixed time.
 #[derive(Debug)]
 struct Window {
     began: Uptime,
@@ -59,7 +63,8 @@ impl Samples {
     /// Measured time in milliseconds, since the oldest window began.
     fn span(&self, windows: Windows, now: Uptime) -> f64 {
         let elapsed = self.used.front().map_or(0, |oldest| now - oldest.began);
-        // As in Kafka, the measured time has a minimum, so that a short burst at the beginning does not look like a high rate.
+        // As in Kafka, the measured time has a minimum, so that a short burst at the beginning does not look like a
+        // high rate.
         let missing = (windows.count as i64 - 1 - elapsed / windows.length_ms).max(0);
         (elapsed + missing * windows.length_ms).max(1) as f64
     }
@@ -75,7 +80,8 @@ impl Samples {
         sum / counts.sum::<f64>()
     }
 
-    /// Time in milliseconds without any usage until the rate is down to `limit` per second. Zero if the rate is not above it.
+    /// Time in milliseconds without any usage until the rate is down to `limit` per second. Zero if the rate is not
+    /// above it.
     pub fn pause(&mut self, limit: f64, windows: Windows, now: Uptime) -> i64 {
         let rate = self.per_second(windows, now);
         if rate > limit {

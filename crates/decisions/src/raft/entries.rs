@@ -17,13 +17,14 @@ const BODY_LIMIT: usize = 64 << 20;
 /// From kraft.version 1 on, voters can be added and removed (KIP-853).
 pub const LATEST_KRAFT_VERSION: i16 = 1;
 
-/// A record of the metadata log or of a snapshot.
+/// A record of the metadata log or of a snapshot, with its value still encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub offset: Offset,
     pub epoch: LeaderEpoch,
     pub timestamp: Timestamp,
-    /// Type of a control record; `None` for metadata. An unknown type has no effect.
+    /// `None` for a metadata record, and the type for a control record. `Some(None)` is a control record of a type that
+    /// this release does not know.
     pub control: Option<Option<ControlType>>,
     pub value: Bytes,
 }
@@ -75,6 +76,7 @@ pub fn each_batch(bytes: &[u8], mut hand: impl FnMut(Vec<Entry>)) -> Result<(), 
     }
 }
 
+/// Reads the entries of one batch, after verifying its checksum.
 pub fn of_batch(batch: &Batch<'_>) -> Result<Vec<Entry>, EntryError> {
     let damaged = EntryError::Damaged {
         base_offset: batch.header.base_offset,

@@ -9,7 +9,8 @@ use ottla_schema::voters_record::VotersRecord;
 use ottla_schema::wire::Reader;
 use ottla_schema::{Message, voters_record};
 
-/// The voter set of a dynamic quorum, encoded as a KRAFT_VOTERS record.
+/// The voter set of a dynamic quorum, encoded as a KRAFT_VOTERS record. A quorum is dynamic if its voters are stored in
+/// the log instead of the configuration (KIP-853).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterSet(pub Bytes);
 
@@ -22,7 +23,8 @@ impl VoterSet {
         VoterSet(record.to_bytes(0))
     }
 
-    /// Returns the voter set with this voter's current endpoints and versions. Returns `None` if they are unchanged, or if the node is not a voter.
+    /// Returns the voter set with this voter's current endpoints and versions. Returns `None` if they are unchanged, or
+    /// if the node is not a voter.
     pub fn updated(&self, voter: &voters_record::Voter) -> Option<VoterSet> {
         let mut record = VotersRecord::decode(&mut Reader::new(self.0.clone()), 0).ok()?;
         let key = |voter: &voters_record::Voter| (voter.voter_id, voter.voter_directory_id);
@@ -68,11 +70,13 @@ pub fn begin_epoch(
     batch(base_offset, leader_epoch, now, &records)
 }
 
-/// Builds the control batch that upgrades kraft.version to 1. It contains the current voters; from then on they can change.
+/// Builds the control batch that upgrades kraft.version to 1. It contains the current voters; from then on they can
+/// change.
 pub fn upgrade(base_offset: Offset, leader_epoch: LeaderEpoch, voters: &VoterSet, now: Timestamp) -> Bytes {
     batch(base_offset, leader_epoch, now, &members_can_change(voters))
 }
 
+/// The two control records that make a quorum dynamic: kraft.version 1, and the voters.
 fn members_can_change(voters: &VoterSet) -> [(ControlType, Bytes); 2] {
     [
         (ControlType::KraftVersion, kraft_version(LATEST_KRAFT_VERSION)),

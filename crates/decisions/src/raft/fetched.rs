@@ -1,4 +1,7 @@
 //! Checks the batches that a leader has sent before anything uses them.
+//!
+//! Each batch must be intact, begin exactly where the log ends, and have an epoch between that of the previous batch
+//! and that of the leader. One bad batch rejects the whole response.
 
 use crate::raft::follow::LogEnd;
 use bytes::Bytes;
@@ -36,7 +39,8 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Returns the complete batches in `records`, and the end of the log after them. The last batch in a fetch response may be cut off.
+/// Returns the complete batches in `records`, and the end of the log after them. The last batch in a fetch response may
+/// be cut off.
 pub fn judge(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Result<(Bytes, LogEnd), Fault> {
     let mut walk = batches(records);
     let mut end = end;
@@ -49,6 +53,7 @@ pub fn judge(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Result<
             let (expected, found) = (end.offset, header.base_offset);
             return Err(Fault::Offsets { expected, found });
         }
+        // The metadata log is never compacted, so a batch must have a record for each of its offsets.
         if i64::from(header.count) != i64::from(header.last_offset_delta) + 1 {
             let (expected, found) = (end.offset + i64::from(header.count), header.next_offset());
             return Err(Fault::Offsets { expected, found });

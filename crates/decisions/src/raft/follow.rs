@@ -29,10 +29,11 @@ const LARGEST_SNAPSHOT: i64 = 1 << 31;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Fetching {
     id: SnapshotId,
+    /// Number of bytes received so far, which is where the next part begins.
     position: i64,
 }
 
-/// What every response says about the leader, whatever the request was.
+/// The information about the leader that both Fetch and FetchSnapshot responses contain.
 struct Heard {
     error: ErrorCode,
     leader: Option<NodeId>,
@@ -43,11 +44,13 @@ struct Heard {
     presumed: Option<Address>,
 }
 
-/// State of the observer.
+/// The state of an observer. The name means only that it follows the log; it has no vote.
 pub struct Follower {
     rules: Rules,
+    /// The highest leader epoch that this node has seen.
     epoch: LeaderEpoch,
     leader: Option<KnownLeader>,
+    /// The leader's high watermark, limited to the end of the local log. `None` until a leader has reported one.
     high_watermark: Option<Offset>,
     /// First high watermark that a leader reported. It may be above the end of the local log.
     first_told: Option<Offset>,
@@ -56,14 +59,19 @@ pub struct Follower {
     fetching: Option<Fetching>,
     /// Requests go to the leader until this time. After that, the observer asks the configured servers for a leader.
     patience_until: Timestamp,
+    /// No request is sent before this time. Failures move it into the future.
     not_before: Timestamp,
+    /// Number of failed requests since the last success. It decides the length of the backoff.
     failures: u32,
+    /// Counts the requests to configured servers, so that they are asked in turn.
     next_server: usize,
+    /// Where the last request went.
     asked: Option<Address>,
 }
 
 impl Follower {
-    /// `epoch` is the highest leader epoch that this node has seen. `floor` is the end offset of its latest snapshot, or 0.
+    /// `epoch` is the highest leader epoch that this node has seen. `floor` is the end offset of its latest snapshot,
+    /// or 0.
     pub fn new(rules: Rules, epoch: LeaderEpoch, floor: Offset) -> Follower {
         Follower {
             rules,
@@ -95,6 +103,8 @@ impl Follower {
         self.failures == 0
     }
 
+    /// Returns the next request and its destination, or a time to wait for. After a request, call `answered` or
+    /// `unanswered` before calling this again.
     pub fn next(&mut self, now: Timestamp, log: &dyn LocalLog) -> Step {
         if now < self.not_before {
             return Step::WaitUntil(self.not_before);
@@ -112,6 +122,7 @@ impl Follower {
         Step::Ask(address, question)
     }
 
+    /// The next of the configured servers. Any of them can tell who the leader is.
     fn server(&mut self) -> Option<Address> {
         let servers = &self.rules.servers;
         let server = servers.get(self.next_server % servers.len().max(1)).cloned();
@@ -129,6 +140,7 @@ impl Follower {
         }
     }
 
+    /// The offset below which the local log must never be truncated.
     fn committed(&self) -> Offset {
         self.high_watermark.unwrap_or(0).max(self.floor)
     }
@@ -140,12 +152,14 @@ impl Follower {
         self.back_off(now);
     }
 
+    /// Counts a failure and delays the next request, twice as long as after the previous failure.
     fn back_off(&mut self, now: Timestamp) {
         let doubled = self.rules.retry_backoff_ms.max(1) << self.failures.min(10);
         self.failures = self.failures.saturating_add(1);
         self.not_before = now.saturating_add(doubled.min(LONGEST_BACKOFF_MS));
     }
 
+    /// Rejects a response: counts it as a failure, and returns a warning for the operator.
     fn refuse(&mut self, now: Timestamp, why: impl fmt::Display) -> Vec<Effect> {
         let from = match &self.asked {
             Some(address) => format!("{}:{}", address.host, address.port),
@@ -155,11 +169,14 @@ impl Follower {
         vec![Effect::Warn(format!("The controller at {from} answered with {why}."))]
     }
 
+    /// Resets the backoff, and gives the leader another fetch timeout.
     fn succeeded(&mut self, now: Timestamp) {
         self.failures = 0;
         self.patience_until = now + self.rules.fetch_timeout_ms;
     }
 
+    /// Handles the response to the last request. The caller must carry out the effects in their order before it calls
+    /// `next` again.
     pub fn answered(&mut self, now: Timestamp, answer: Answer, log: &dyn LocalLog) -> Result<Vec<Effect>, Fatal> {
         match answer {
             Answer::Fetch(answer) => self.fetched(now, answer, log),
@@ -204,6 +221,7 @@ impl Follower {
 
     /// Updates the leader and the epoch from a response. Returns `true` if the rest of the response can be used.
     fn learn(&mut self, now: Timestamp, heard: Heard) -> (Vec<Effect>, bool) {
+        // The server is behind this node, so what it says about the leader is out of date.
         if heard.epoch < self.epoch || heard.error == ErrorCode::UnknownLeaderEpoch {
             self.unanswered(now);
             return (Vec::new(), false);
@@ -221,6 +239,7 @@ impl Follower {
                 address: heard.address.or(known.address).or(heard.presumed),
             }),
             (Some(known), Some(id)) => {
+                // An epoch has only one leader, so this response cannot be trusted.
                 let why = format!("leader {id} of epoch {}, which {} leads", heard.epoch, known.id);
                 return (self.refuse(now, why), false);
             }
@@ -267,6 +286,8 @@ impl Follower {
         }
     }
 
+    /// Handles the leader's response to a fetch. It has one of four things: an error, the point where the logs diverge,
+    /// a snapshot to fetch instead, or records.
     fn take_in(&mut self, now: Timestamp, answer: &PartitionData, log: &dyn LocalLog) -> Result<Vec<Effect>, Fatal> {
         let diverging = &answer.diverging_epoch;
         let snapshot = SnapshotId {
@@ -288,6 +309,7 @@ impl Follower {
         }
     }
 
+    /// Checks the fetched batches, and returns the effects that append them and move the high watermark.
     fn append(&mut self, now: Timestamp, answer: &PartitionData, log: &dyn LocalLog) -> Vec<Effect> {
         let records = match &answer.records {
             Some(Records::Bytes(bytes)) => bytes.clone(),
@@ -305,7 +327,8 @@ impl Follower {
             let leader_epoch = self.epoch;
             effects.push(Effect::Append { batches, leader_epoch });
         }
-        // The leader reports -1 until it has committed a record of its own epoch. The local high watermark never goes down.
+        // The leader reports -1 until it has committed a record of its own epoch. The local high watermark never goes
+        // down.
         if answer.high_watermark >= 0 {
             self.first_told.get_or_insert(answer.high_watermark);
         }
@@ -317,13 +340,15 @@ impl Follower {
         effects
     }
 
-    /// Truncates the local log to the point where it matches the leader's.
+    /// Truncates the local log to the point where it matches the leader's. `leaders` is the last epoch that both logs
+    /// may share, and its end offset in the leader's log.
     fn truncate(&mut self, now: Timestamp, leaders: LogEnd, log: &dyn LocalLog) -> Result<Vec<Effect>, Fatal> {
         let end = log.end();
         let local = match leaders.epoch {
             0 => end,
             epoch => log.end_of_epoch(epoch),
         };
+        // If the local log does not have that epoch, cut at the end of an earlier one. The next fetch compares again.
         let to = if leaders.epoch == 0 || local.epoch == leaders.epoch {
             local.offset.min(leaders.offset)
         } else {
@@ -344,6 +369,8 @@ impl Follower {
         Ok(vec![Effect::Truncate(to)])
     }
 
+    /// Starts to fetch the snapshot that the leader has named. A leader does that when its log no longer has the
+    /// requested offset.
     fn begin_snapshot(&mut self, now: Timestamp, id: SnapshotId) -> Result<Vec<Effect>, Fatal> {
         if id.end_offset <= 0 || id.epoch < 0 || id.epoch > self.epoch {
             return Ok(self.refuse(
@@ -367,6 +394,7 @@ impl Follower {
             .collect())
     }
 
+    /// Handles a FetchSnapshot response, with the same checks of the leader as for a Fetch response.
     fn snapshot_part(&mut self, now: Timestamp, answer: FetchSnapshotResponse) -> Result<Vec<Effect>, Fatal> {
         if answer.error_code != 0 {
             return Ok(self.refused(now, answer.error_code));
@@ -390,6 +418,7 @@ impl Follower {
         Ok(effects)
     }
 
+    /// Takes the next part of the snapshot. Anything but the part that was asked for ends the download.
     fn extend_snapshot(&mut self, now: Timestamp, part: &PartitionSnapshot) -> Vec<Effect> {
         let Some(Fetching { id, position }) = self.fetching else {
             return Vec::new();
@@ -442,6 +471,8 @@ impl Follower {
     }
 }
 
+/// The data of the metadata log, if the response has exactly that. The metadata topic has a fixed id and only partition
+/// 0.
 fn only_partition(answer: &FetchResponse) -> Option<&PartitionData> {
     let [topic] = &answer.responses[..] else { return None };
     let [partition] = &topic.partitions[..] else {

@@ -1,6 +1,10 @@
-//! The metadata quorum (KRaft): its persistent state, the records that start an epoch, the snapshot format, and the observer.
+//! The metadata quorum (KRaft): its persistent state, the records that start an epoch, the snapshot format, and the
+//! observer.
 //!
 //! This module contains only formats and decisions. It does not access files or sockets.
+//!
+//! An observer is a node that copies the metadata log without being a voter, as every broker does. Begin with
+//! `follow.rs`, which decides what an observer asks next. `observers.rs` is the leader's view of them.
 
 pub mod entries;
 pub mod epoch;

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 
 /// An observer that has not fetched for this long is removed, as in Kafka.
 const SILENCE_MS: i64 = 300_000;
-/// Maximum number of observers, far more than any cluster has. The ids come from the requests, so a faulty client could invent any number of them.
+/// Maximum number of observers, far more than any cluster has. The ids come from the requests, so a faulty client could
+/// invent any number of them.
 const MOST: usize = 1_000;
 
-/// Node id and directory id. A node that comes back with another directory has lost its disk, so it counts as another replica.
+/// Node id and directory id. A node that comes back with another directory has lost its disk, so it counts as another
+/// replica.
 pub type ReplicaKey = (NodeId, Uuid);
 
 /// How far an observer has fetched.
@@ -51,6 +53,8 @@ impl Observers {
         known.log_end = log_end;
     }
 
+    /// Makes room for one more observer: removes the silent ones, and if that is not enough, the one that fetched
+    /// longest ago.
     fn make_room(&mut self, now: Uptime) {
         self.forget_silent(now);
         while self.0.len() >= MOST {

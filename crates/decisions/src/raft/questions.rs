@@ -10,8 +10,10 @@ use ottla_schema::fetch_snapshot_request::{
     FetchSnapshotRequest, PartitionSnapshot, SnapshotId as WireSnapshotId, TopicSnapshot,
 };
 
+/// The topic name under which requests address the metadata log.
 pub const TOPIC: &str = "__cluster_metadata";
-/// First Fetch version that contains the follower's directory id (Kafka 3.9, KIP-853). Its response also contains the leader's address.
+/// First Fetch version that contains the follower's directory id (Kafka 3.9, KIP-853). Its response also contains the
+/// leader's address.
 const FIRST_FETCH: i16 = 17;
 const LAST_FETCH: i16 = 18;
 const LAST_SNAPSHOT: i16 = 1;
@@ -25,7 +27,9 @@ pub struct Asker {
     pub directory: Uuid,
     /// How long the leader may wait for new records before it answers.
     pub max_wait_ms: i32,
+    /// Size limit for the response to a Fetch.
     pub fetch_bytes: i32,
+    /// Size limit for the response to a FetchSnapshot.
     pub snapshot_bytes: i32,
 }
 
@@ -56,6 +60,7 @@ pub fn highest_common(served: &[ApiVersion], key: i16, (first, last): (i16, i16)
 /// The position of the next fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
+    /// The epoch of the current leader, as far as this node knows.
     pub leader_epoch: LeaderEpoch,
     pub offset: Offset,
     /// Epoch of the batch before `offset`.
@@ -65,6 +70,7 @@ pub struct Position {
 }
 
 impl Asker {
+    /// Builds a Fetch request for the metadata log.
     pub fn fetch(&self, position: Position) -> FetchRequest {
         let partition = FetchPartition {
             partition: 0,
@@ -92,6 +98,7 @@ impl Asker {
         }
     }
 
+    /// Builds a FetchSnapshot request for the part of the snapshot that begins at byte `position`.
     pub fn snapshot(&self, leader_epoch: LeaderEpoch, id: SnapshotId, position: i64) -> FetchSnapshotRequest {
         let partition = PartitionSnapshot {
             partition: 0,

@@ -1,6 +1,7 @@
 //! The file `quorum-state`: a node's leader epoch and its vote, as one line of JSON.
 //!
-//! With kraft.version 1 the file has data version 1. Data version 0 lists the voters, and has no directory id for the vote.
+//! With kraft.version 1 the file has data version 1. Data version 0 lists the voters, and has no directory id for the
+//! vote.
 
 use ottla_base::types::{LeaderEpoch, NodeId, Uuid};
 
@@ -12,6 +13,7 @@ pub struct QuorumState {
     pub leader_epoch: LeaderEpoch,
     /// Id of the node that this one voted for in this epoch; -1 if none.
     pub voted_id: NodeId,
+    /// Directory id of the node that this one voted for; zero if there is none.
     pub voted_directory: Uuid,
     /// Present only in data version 0.
     pub voters: Option<Vec<NodeId>>,
@@ -29,6 +31,7 @@ impl QuorumState {
         }
     }
 
+    /// The content of the file: in data version 0 if `voters` is set, otherwise in version 1.
     pub fn to_text(&self) -> String {
         let QuorumState {
             leader_id,

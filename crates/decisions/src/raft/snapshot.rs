@@ -1,4 +1,5 @@
-//! Metadata snapshots: a header, batches of records, and a footer. Offsets in a snapshot start at 0 and have nothing to do with the log's.
+//! Metadata snapshots: a header, batches of records, and a footer. Offsets in a snapshot start at 0 and have nothing to
+//! do with the log's.
 //!
 //! A snapshot without a footer is incomplete and is ignored.
 
@@ -31,6 +32,7 @@ impl SnapshotId {
         format!("{:020}-{:010}.checkpoint", self.end_offset, self.epoch)
     }
 
+    /// Reads the id from a file name. Returns `None` for any file that is not named like a snapshot.
     pub fn parse(name: &str) -> Option<SnapshotId> {
         let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         let digits = |text: &str, count: usize| text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -69,17 +71,20 @@ impl std::error::Error for SnapshotError {}
 /// Data in a snapshot that belongs to the quorum, not to the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotHead {
+    /// Timestamp of the last log record that the snapshot covers.
     pub last_contained: Timestamp,
     /// `None` with kraft.version 0, where the configuration names the voters.
     pub voters: Option<VoterSet>,
 }
 
-/// Builds the bytes of a snapshot.
+/// Builds the bytes of a snapshot in memory: `new` writes the header, `push` adds a record, and `finish` writes the
+/// footer.
 pub struct SnapshotBuilder {
     bytes: Vec<u8>,
     epoch: LeaderEpoch,
     now: Timestamp,
     next_offset: Offset,
+    /// Encoded records for the batch that is not closed yet.
     pending: Vec<Bytes>,
     pending_bytes: usize,
 }
@@ -140,7 +145,8 @@ impl SnapshotBuilder {
     }
 }
 
-/// Passes the metadata records of a complete snapshot to `hand`, in order.
+/// Passes the metadata records of a snapshot to `hand`, in order. The footer is checked last, so after an error the
+/// caller must discard what it has received.
 pub fn read_snapshot(bytes: &[u8], mut hand: impl FnMut(Bytes)) -> Result<SnapshotHead, SnapshotError> {
     let mut head = SnapshotHead::default();
     let (mut begun, mut ended, mut understood) = (false, false, true);
@@ -151,6 +157,7 @@ pub fn read_snapshot(bytes: &[u8], mut hand: impl FnMut(Bytes)) -> Result<Snapsh
                 None => hand(entry.value),
                 Some(Some(ControlType::SnapshotHeader)) => {
                     begun = true;
+                    // The header record has a version of two bytes before the timestamp.
                     let timestamp = entry.value.get(2..).and_then(|rest| rest.first_chunk::<8>());
                     head.last_contained = timestamp.map_or(-1, |bytes| i64::from_be_bytes(*bytes));
                 }

@@ -1,8 +1,12 @@
 //! OAUTHBEARER (RFC 7628): the client authenticates with a token from its identity provider.
+//!
+//! A login with a valid token takes one message. For an invalid one, the server sends an error as JSON, the client
+//! confirms it with a single separator, and only then does the login fail.
 
 use crate::auth::sasl::{Denied, Step, Users};
 use std::collections::BTreeMap;
 
+/// The byte 0x01, which ends each part of the client's message (`kvsep` in RFC 7628).
 const SEPARATOR: char = '\u{1}';
 /// The client's answer to an error message of the server.
 const SEEN: &[u8] = b"\x01";
@@ -74,7 +78,8 @@ struct Shown<'a> {
 }
 
 impl<'a> Shown<'a> {
-    /// Parses `n,a=WANTED,` and pairs `KEY=VALUE`. Each part ends with a separator, and the message ends with another one.
+    /// Parses `n,a=WANTED,` and pairs `KEY=VALUE`. Each part ends with a separator, and the message ends with another
+    /// one.
     fn read(message: &'a [u8]) -> Result<Shown<'a>, &'static str> {
         const MALFORMED: &str = "Invalid OAUTHBEARER client first message";
         let text = std::str::from_utf8(message).map_err(|_| MALFORMED)?;
@@ -114,12 +119,14 @@ fn is_name(name: &str) -> bool {
     !rest.is_empty() && rest.chars().all(|letter| letter.is_ascii() && !"\0,=".contains(letter))
 }
 
+/// Whether key and value consist only of the characters that RFC 7628 allows.
 fn is_pair((key, value): &(&str, &str)) -> bool {
     let is_key = !key.is_empty() && key.chars().all(|letter| letter.is_ascii_alphabetic());
     let is_of_value = |letter: char| letter.is_ascii_graphic() || " \t\r\n".contains(letter);
     is_key && !value.is_empty() && value.chars().all(is_of_value)
 }
 
+/// Whether the text has the syntax of a bearer token (`b64token` in RFC 6750).
 fn is_token(token: &str) -> bool {
     let letters = token.trim_end_matches('=');
     let is_of_token = |letter: char| letter.is_ascii_alphanumeric() || "-_~+/.".contains(letter);

@@ -5,7 +5,8 @@ use ottla_base::kerberos::exchange::{Acceptor, Heard, Refused};
 use ottla_base::system::may_take_long;
 use tracing::info;
 
-/// The server's side of a GSSAPI login.
+/// The server's side of a GSSAPI login. It holds the Kerberos context from the client's first message on, because the
+/// exchange takes several.
 #[derive(Default)]
 pub struct Server(Option<Acceptor>);
 

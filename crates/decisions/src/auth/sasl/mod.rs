@@ -1,4 +1,7 @@
 //! SASL authentication (RFC 4422): client and server exchange messages until the result is clear.
+//!
+//! `Server` and `Client` are the two sides of one login, and pass each message to the file of their mechanism. They
+//! only turn bytes into bytes. The caller sends them, and gives the server its `Users`.
 
 pub mod bearer;
 #[cfg(feature = "gssapi")]
@@ -54,12 +57,14 @@ pub fn missing(mechanism: &str) -> Option<&'static str> {
     )
 }
 
-/// The server's knowledge of its users.
+/// The source of credentials that a server checks a login against. The node implements it, so that the mechanisms need
+/// no access to its configuration or metadata.
 pub trait Users {
     /// Whether this is the user's password.
     fn has_password(&self, user: &str, password: &str) -> bool;
+    /// The user's stored keys for this hash function, if there are any.
     fn scram(&self, user: &str, hash: Hash) -> Option<ScramCredential>;
-    /// The user that this OAuth token belongs to.
+    /// Validates an OAuth token, and returns the user that it belongs to. `None` if it is not accepted.
     fn has_token(&self, token: &str) -> Option<Proven>;
     /// The delegation token with this id, if it has not expired.
     fn token(&self, id: &str, hash: Hash) -> Option<Token>;
@@ -77,8 +82,10 @@ pub trait Users {
 
 /// A delegation token, which authenticates its owner.
 pub struct Token {
+    /// The user that a client becomes by logging in with this token.
     pub owner: String,
     pub credential: ScramCredential,
+    /// When the token expires.
     pub until: Timestamp,
 }
 
@@ -97,6 +104,7 @@ pub struct Proven {
 pub enum Step {
     /// The login continues: send this to the client and wait for its answer.
     Ask(Vec<u8>),
+    /// The login has succeeded. The bytes are the server's last message, and may be empty.
     Done(Vec<u8>, Proven),
 }
 
@@ -132,6 +140,7 @@ impl Server {
         }
     }
 
+    /// Handles the client's next message, which SASL calls a token. After `Step::Done` or an error the login is over.
     pub fn step(&mut self, users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
         match self {
             Server::Plain => plain::judge(users, token),
@@ -182,7 +191,8 @@ impl Client {
         }
     }
 
-    /// Returns the next message, or `None` when the login is complete and the server has also authenticated itself, if the mechanism requires that.
+    /// Returns the next message, or `None` when the login is complete and the server has also authenticated itself, if
+    /// the mechanism requires that.
     pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self {
             Client::Plain { .. } => Ok(None),

@@ -2,10 +2,12 @@
 
 use crate::auth::sasl::{Denied, Proven, Step, Users};
 
+/// The client's only message. It has no authorization id.
 pub fn token(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }
 
+/// Checks the client's message on the server. An authorization id is accepted only if it is the user's own name.
 pub fn judge(users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
     let text = String::from_utf8_lossy(token);
     let parts: Vec<&str> = text.split('\0').take(4).collect();

@@ -1,4 +1,10 @@
 //! SCRAM (RFC 5802): client and server both prove that they know the password, without sending it.
+//!
+//! A login has four messages:
+//! - The client sends its user name and a nonce.
+//! - The server extends the nonce, and sends it with the user's salt and iteration count.
+//! - The client sends a proof, which signs the exchange so far with a key derived from the password.
+//! - The server checks the proof, and sends its own signature for the client to check.
 
 use crate::auth::sasl::{Denied, Proven, Step, Users, same};
 use crate::auth::scram::{FEWEST_ITERATIONS, Mechanism};
@@ -7,13 +13,16 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ottla_base::types::Timestamp;
 
-/// Maximum number of iterations that a client accepts. A server that asks for more would only waste the client's CPU time.
+/// Maximum number of iterations that a client accepts. A server that asks for more would only waste the client's CPU
+/// time.
 const MOST_ITERATIONS: i32 = 1 << 20;
 
 /// The server's side of a SCRAM login.
 pub struct Server {
     hash: Mechanism,
+    /// The server's part of the nonce.
     nonce: String,
+    /// `None` until the client's first message has been answered.
     asked: Option<Asked>,
 }
 
@@ -23,8 +32,10 @@ struct Asked {
     credential: ScramCredential,
     /// When the delegation token expires, if the client logs in with one.
     token_until: Option<Timestamp>,
+    /// The whole nonce: the client's part followed by the server's.
     nonce: String,
-    /// The part of the exchange that both sides sign so far: the client's first message without its header, and the server's response.
+    /// The part of the exchange that both sides sign so far: the client's first message without its header, and the
+    /// server's response.
     so_far: String,
 }
 
@@ -45,6 +56,7 @@ impl Server {
         }
     }
 
+    /// Answers the client's first message with the nonce, the salt and the iteration count.
     fn ask(&mut self, users: &dyn Users, token: &str) -> Result<Step, Denied> {
         let malformed = Denied::Hidden("the client's first token is malformed");
         let Some(first) = First::read(token) else {
@@ -68,6 +80,7 @@ impl Server {
         if credential.iterations < FEWEST_ITERATIONS {
             return Err(Denied::Hidden("the credential has too few iterations"));
         }
+        // Each side contributes to the nonce, so that neither can be tricked with a recorded exchange.
         let nonce = format!("{}{}", first.nonce, self.nonce);
         let salt = BASE64_STANDARD.encode(&credential.salt);
         let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
@@ -82,6 +95,7 @@ impl Server {
     }
 }
 
+/// Checks the proof in the client's last message, and answers with the server's signature.
 fn finish(hash: Mechanism, asked: Asked, token: &str) -> Result<Step, Denied> {
     let malformed = Denied::Hidden("the client's last token is malformed");
     let Some((unsigned, proof)) = token.rsplit_once(",p=") else {
@@ -118,10 +132,13 @@ fn finish(hash: Mechanism, asked: Asked, token: &str) -> Result<Step, Denied> {
 
 /// The client's first message: `n,a=WANTED,n=USER,r=NONCE,KEY=VALUE…`.
 struct First<'a> {
+    /// The message without its header, which is the part that gets signed.
     bare: &'a str,
+    /// The authorization id; empty if the client names none.
     wanted: String,
     user: String,
     nonce: &'a str,
+    /// Whether `user` is the id of a delegation token. Kafka's extension `tokenauth=true` says so.
     is_token: bool,
 }
 
@@ -161,6 +178,7 @@ impl First<'_> {
 
 /// Decodes a name. A comma is written as `=2C` and an equals sign as `=3D`.
 fn name(written: &str) -> Option<String> {
+    // NUL stands in for the decoded equals signs, so that one that was not escaped can still be found.
     let name = written.replace("=2C", ",").replace("=3D", "\0");
     let is_valid = !name.is_empty() && name.is_ascii() && !name.contains('=') && !written.contains('\0');
     is_valid.then(|| name.replace('\0', "="))
@@ -171,6 +189,7 @@ pub struct Client {
     hash: Mechanism,
     password: String,
     nonce: String,
+    /// The first message without its header.
     bare: String,
     /// The expected signature of the server, once the client has sent its proof.
     expected: Option<Vec<u8>>,
@@ -217,6 +236,7 @@ impl Client {
         }
     }
 
+    /// Answers the server's first message with the proof, and computes the signature that the server must send back.
     fn answer(&mut self, asked: &str) -> Result<Vec<u8>, String> {
         let malformed = || "the server's first token is malformed".to_owned();
         let mut parts = asked.split(',');
@@ -227,6 +247,7 @@ impl Client {
                 .ok_or_else(malformed)
         };
         let (nonce, salt, iterations) = (part("r=")?, part("s=")?, part("i=")?);
+        // The server must have extended this client's nonce. Otherwise its message could be a replay.
         if !nonce.starts_with(&self.nonce) || nonce == self.nonce {
             return Err("the server answers another login".to_owned());
         }

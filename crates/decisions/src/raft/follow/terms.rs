@@ -18,7 +18,8 @@ pub struct LogEnd {
     pub epoch: LeaderEpoch,
 }
 
-/// The local copy of the metadata log.
+/// The local copy of the metadata log. The observer only reads it through this trait, and asks for changes with an
+/// `Effect`.
 pub trait LocalLog {
     fn end(&self) -> LogEnd;
     /// Returns the end of this epoch. If the log does not contain it, returns the end of the highest lower epoch.
@@ -33,7 +34,9 @@ pub struct Rules {
     pub servers: Vec<Address>,
     /// From `controller.quorum.voters`: the leader's address, if a response names the leader without one.
     pub voters: Vec<(NodeId, Address)>,
+    /// After this long without a good response from the leader, the observer asks the configured servers again.
     pub fetch_timeout_ms: i64,
+    /// Delay after the first failed request. It doubles with each further failure.
     pub retry_backoff_ms: i64,
 }
 
@@ -45,7 +48,7 @@ pub struct KnownLeader {
     pub address: Option<Address>,
 }
 
-/// What to do next.
+/// The result of `Follower::next`: send a request to this address, or call `next` again at this time.
 #[derive(Debug, PartialEq)]
 pub enum Step {
     Ask(Address, Question),
@@ -66,7 +69,9 @@ pub enum Answer {
     Snapshot(FetchSnapshotResponse),
 }
 
-/// Actions to carry out before the next request, in this order.
+/// An action that the caller of `Follower::answered` must carry out before the next request. Several effects must be
+/// carried out in their order. `Truncate` removes all records from its offset on, because the leader does not have
+/// them.
 #[derive(Debug, PartialEq)]
 pub enum Effect {
     /// The leader or the epoch has changed. Store it on disk before telling the rest of the node.
@@ -86,8 +91,10 @@ pub enum Effect {
         position: i64,
         bytes: Bytes,
     },
-    /// The snapshot has been fetched completely and must replace the log. Then call `snapshot_installed`, or `snapshot_damaged` if it cannot be read.
+    /// The snapshot has been fetched completely and must replace the log. Then call `snapshot_installed`, or
+    /// `snapshot_damaged` if it cannot be read.
     SnapshotComplete(SnapshotId),
+    /// The download of this snapshot was given up. Discard its parts.
     SnapshotDropped(SnapshotId),
     /// Everything below this offset is committed.
     HighWatermark(Offset),
@@ -98,7 +105,9 @@ pub enum Effect {
 /// The leader demands something that would remove committed records. The node must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fatal {
+    /// The leader's log diverges from the local one below the committed offset.
     Truncation { to: Offset, committed: Offset },
+    /// The leader offers a snapshot that ends below the committed offset.
     Snapshot { end: Offset, committed: Offset },
 }
 
