@@ -14,10 +14,15 @@ use std::collections::{HashMap, HashSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum ResourceType {
+    /// The resource name is the name of the topic.
     Topic = 2,
+    /// The resource name is a node id, or empty for the defaults of all brokers.
     Broker = 4,
+    /// The log levels of one node (KIP-412). They are not stored in the metadata log.
     BrokerLogger = 8,
+    /// A subscription to client metrics (KIP-714).
     ClientMetrics = 16,
+    /// The resource name is a group id.
     Group = 32,
 }
 
@@ -33,6 +38,7 @@ impl ResourceType {
         all.into_iter().find(|one| *one as i8 == number)
     }
 
+    /// Looks up a key for APPEND and SUBTRACT, which need its type and its default.
     fn key(self, name: &str) -> Option<&'static Key> {
         match self {
             ResourceType::Topic => keys::topic(name),
@@ -47,9 +53,13 @@ impl ResourceType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Set,
+    /// Removes the resource's own value, so that the default applies again.
     Delete,
+    /// Adds entries to a list, unless it already contains them.
     Append,
+    /// Removes entries from a list.
     Subtract,
+    /// A number that Kafka does not define. It is kept so that the error message can name it.
     Unknown(i8),
 }
 
@@ -82,13 +92,14 @@ impl From<i8> for Operation {
 pub struct Change {
     pub name: String,
     pub operation: Operation,
+    /// May be `None` only for `Delete`. `check_shape` refuses it for the other operations.
     pub value: Option<String>,
 }
 
 /// The name of a key and its new value. `None` removes the key.
 pub type Outcome = (String, Option<String>);
 
-/// Checks the part of a request that does not depend on the resource.
+/// Refuses a request that names a key twice, or that lacks a value where one is needed.
 pub fn check_shape(changes: &[Change]) -> Result<(), ConfigError> {
     let mut seen = HashSet::new();
     if !changes.iter().all(|change| seen.insert(change.name.as_str())) {
@@ -165,6 +176,8 @@ fn as_request(checked: Result<(), ConfigError>) -> Result<(), ConfigError> {
     })
 }
 
+/// The list after APPEND or SUBTRACT, with the errors that a broker gives. `controller_list` has those of the
+/// controller.
 fn broker_list(values: &Properties, change: &Change, text: &str) -> Result<String, ConfigError> {
     let name = &change.name;
     let Some(key) = keys::broker(name) else {
@@ -179,6 +192,7 @@ fn broker_list(values: &Properties, change: &Change, text: &str) -> Result<Strin
     Ok(edit_list(old, change.operation, text))
 }
 
+/// Appends or subtracts the comma-separated entries in `text`. Each subtracted entry removes only its first occurrence.
 fn edit_list(old: Option<&str>, operation: Operation, text: &str) -> String {
     let mut entries: Vec<&str> = old
         .unwrap_or_default()
@@ -206,7 +220,8 @@ fn edit_list(old: Option<&str>, operation: Operation, text: &str) -> String {
     entries.join(",")
 }
 
-/// Applies changes to the stored values. Values of brokers are written even if they stay the same, because that makes brokers read key files again.
+/// Applies changes to the stored values. Values of brokers are written even if they stay the same, because that makes
+/// brokers read key files again.
 pub fn apply(kind: ResourceType, stored: &Properties, changes: &[Change]) -> Result<Vec<Outcome>, ConfigError> {
     let mut outcomes = Vec::new();
     for change in changes {
@@ -224,6 +239,7 @@ pub fn apply(kind: ResourceType, stored: &Properties, changes: &[Change]) -> Res
     Ok(outcomes)
 }
 
+/// The list after APPEND or SUBTRACT. If the key is not set, the change starts from its default.
 fn controller_list(kind: ResourceType, old: Option<&String>, change: &Change) -> Result<String, ConfigError> {
     let (name, operation) = (&change.name, change.operation);
     match kind.key(name).filter(|key| key.kind == Kind::List) {
@@ -238,7 +254,8 @@ fn controller_list(kind: ResourceType, old: Option<&String>, change: &Change) ->
     }
 }
 
-/// Applies a request that names all values (AlterConfigs): returns the values to set, and those to remove because they are missing.
+/// Applies a request that names all values (AlterConfigs): returns the values to set, and those to remove because they
+/// are missing.
 pub fn replace(kind: ResourceType, stored: &Properties, values: &Properties) -> (Vec<Outcome>, Vec<Outcome>) {
     let changed = |(name, text): &(&String, &String)| stored.get(*name) != Some(*text) || kind == ResourceType::Broker;
     let set = values
@@ -251,6 +268,7 @@ pub fn replace(kind: ResourceType, stored: &Properties, values: &Properties) -> 
 
 /// What the controller needs to check changes.
 pub struct Rules<'a> {
+    /// The controller's own configuration. It supplies the defaults and limits for topics and groups.
     pub broker: &'a BrokerConfig,
     /// Whether `eligible.leader.replicas.version` is above 0.
     pub elr_enabled: bool,
@@ -261,7 +279,8 @@ pub struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// Checks the resource's values after the change. `stored` contains the current ones. The caller checks topic names.
+    /// Checks the resource's values after the change. `stored` contains the current ones. The caller checks topic
+    /// names.
     pub fn check(
         &self,
         kind: ResourceType,
@@ -275,6 +294,7 @@ impl Rules<'_> {
                 self.check_broker_value(resource, stored, name, value.as_deref())?;
             }
             match value {
+                // Kafka counts the length as Java does, in UTF-16 units, although its message says bytes.
                 Some(text) if text.encode_utf16().count() > 32_767 => {
                     return Err(ConfigError::Invalid(
                         "The configuration value cannot be added because it exceeds the maximum value size of 32767 \
@@ -300,6 +320,10 @@ impl Rules<'_> {
         }
     }
 
+    /// Rules for broker keys that depend on the features of the cluster. `new` is `None` if the key is removed.
+    ///
+    /// With eligible leader replicas (KIP-966), `min.insync.replicas` must be the same for all brokers. A request that
+    /// comes directly to the controller may only uncordon log dirs, because no broker has checked that the paths exist.
     fn check_broker_value(
         &self,
         resource: &str,
@@ -336,6 +360,7 @@ impl Rules<'_> {
     }
 }
 
+/// The controller accepts any id that is not negative, whether or not such a broker is registered.
 fn check_broker_name(resource: &str) -> Result<(), ConfigError> {
     match resource.parse::<NodeId>() {
         _ if resource.is_empty() => Ok(()),
@@ -347,6 +372,7 @@ fn check_broker_name(resource: &str) -> Result<(), ConfigError> {
     }
 }
 
+/// Checks all values of a client metrics subscription (KIP-714).
 fn check_client_metrics(resource: &str, given: &Properties) -> Result<(), ConfigError> {
     if resource.is_empty() {
         return Err(ConfigError::BadRequest("Subscription name can't be empty".to_owned()));

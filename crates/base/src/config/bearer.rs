@@ -1,4 +1,7 @@
 //! Settings `sasl.oauthbearer.*` for the tokens that a listener accepts.
+//!
+//! The general key, the listener's key and the key for the mechanism on that listener all count; the most specific one
+//! wins. A listener that could not verify signatures is refused.
 
 use crate::config::retriever::allowed;
 use crate::config::{BrokerConfig, tls};
@@ -15,6 +18,7 @@ const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerV
 
 /// How to check the tokens of a listener.
 pub struct Tokens {
+    /// The identity provider, whose public keys verify the signature.
     pub issuer: Arc<Issuer>,
     pub expected: Expected,
 }
@@ -33,7 +37,8 @@ impl Tokens {
 }
 
 impl BrokerConfig {
-    /// `login` contains the options of `sasl.jaas.config`. They can include the trusted certificates of the identity provider.
+    /// `login` contains the options of `sasl.jaas.config`. They can include the trusted certificates of the identity
+    /// provider.
     pub fn tokens(&self, listener: &str, login: &BTreeMap<String, String>) -> Result<Tokens, String> {
         let value = |name: &str| {
             self.mechanism_value(listener, "OAUTHBEARER", name)
@@ -72,6 +77,7 @@ impl BrokerConfig {
     }
 }
 
+/// Where the provider's keys are read from, by the scheme of the URL. `login` can contain `ssl.*` options for HTTPS.
 fn place(url: String, refresh: Duration, login: &BTreeMap<String, String>) -> Result<KeySource, String> {
     if let Some(path) = file_of(&url) {
         return Ok(KeySource::File(path));

@@ -24,10 +24,13 @@ pub struct Roles {
     pub controller: bool,
 }
 
-/// Immutable. A change at run time creates a new one, see `live`. Most values are available through the methods in `getters`.
+/// The parsed and checked configuration of a node. It is immutable: a change at run time creates a new one, see `live`.
+/// Most values are available through the methods in `getters`.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
+    /// The values that were set, as text. Unknown keys and the keys of single listeners are only here.
     pub(super) given: Properties,
+    /// The typed value of every broker key, including defaults.
     pub(super) values: Values,
     /// Defaults for topics without configs of their own.
     pub(super) topic_values: Values,
@@ -42,14 +45,20 @@ pub struct BrokerConfig {
     /// Whether `advertised.listeners` can be changed at run time, as with ZooKeeper. Old container modules for tests
     /// rely on it. Only for a single node.
     pub tells_anew: bool,
+    /// `listener.security.protocol.map`, including the entries that are implied for controller listeners.
     pub protocols: ProtocolMap,
+    /// Name of the listener through which brokers connect to each other, in upper case.
     pub inter_broker_listener: String,
     pub inter_broker_protocol: SecurityProtocol,
+    /// `controller.quorum.voters`. Empty if the voters are only recorded in the metadata log (KIP-853).
     pub voters: Vec<(NodeId, Address)>,
+    /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
     /// Keys and certificates for TLS. Empty until they are read.
     pub(super) tls: Arc<Stores>,
+    /// Cached public keys of OAuth identity providers, for checking the tokens of clients.
     pub(super) issuers: Arc<Issuers>,
+    /// Cached OAuth tokens with which this node logs in to other nodes.
     pub(super) wallets: Arc<Wallets>,
     /// Problems that do not prevent the start. They are logged once.
     pub warnings: Vec<String>,
@@ -63,7 +72,8 @@ impl BrokerConfig {
         BrokerConfig::checked(given, implicit)
     }
 
-    /// Returns the configuration of the same node with other values.
+    /// Returns the configuration of the same node with other values. Key stores, provider keys and tokens are shared
+    /// with this one, so that they are not loaded again.
     pub(super) fn with_given(&self, given: Properties) -> Result<BrokerConfig, ConfigError> {
         let config = BrokerConfig::checked(given, self.implicit)?;
         Ok(BrokerConfig {
@@ -83,6 +93,7 @@ impl BrokerConfig {
         Ok(config)
     }
 
+    /// Parses each value by itself. Whether the values fit together is left to `cross_checks`.
     fn read(given: Properties, implicit: bool) -> Result<BrokerConfig, ConfigError> {
         let values = Values::parse(keys::broker_keys(), &given)?;
         let protocols = protocols(&given, &values)?;
@@ -127,7 +138,8 @@ impl BrokerConfig {
         &self.values
     }
 
-    /// Values that were set in the file, on the command line or for a single node. If either `node.id` or `broker.id` was set, both are here.
+    /// Values that were set in the file, on the command line or for a single node. If either `node.id` or `broker.id`
+    /// was set, both are here.
     pub fn given(&self) -> &Properties {
         &self.given
     }
@@ -144,6 +156,7 @@ impl BrokerConfig {
         names.filter(|name| !is_known(name)).collect()
     }
 
+    /// A broker connects to the controllers through the first of these listeners.
     pub fn controller_listener_names(&self) -> &[String] {
         self.values.list("controller.listener.names")
     }
@@ -177,12 +190,14 @@ impl BrokerConfig {
         .collect()
     }
 
-    /// Whether a listener is open on all interfaces without an advertised address. Each client is then told the address that it connected to.
+    /// Whether a listener is open on all interfaces without an advertised address. Each client is then told the address
+    /// that it connected to.
     pub fn answers_anywhere(&self, opened: &Endpoint) -> bool {
         self.advertised.is_none() && opened.is_everywhere()
     }
 
-    /// The broker's current address for clients of this listener, if it was changed at run time and can differ from the one in the metadata log.
+    /// The broker's current address for clients of this listener, if it was changed at run time and can differ from the
+    /// one in the metadata log.
     pub fn told_anew(&self, listener: &str) -> Option<(&str, u16)> {
         let mut told = self.advertised.iter().flatten().filter(|_| self.tells_anew);
         let told = told.find(|endpoint| endpoint.listener == listener && endpoint.port != 0)?;
@@ -195,6 +210,7 @@ impl BrokerConfig {
         let mut told: Vec<Endpoint> = names
             .filter_map(|(index, name)| self.advertised_controller(index, name))
             .collect();
+        // A single node opens no controller listener, but its entry as a voter still needs an address.
         if told.is_empty() && self.implicit {
             told.extend(
                 self.controller_listener_names()
@@ -205,6 +221,8 @@ impl BrokerConfig {
         told
     }
 
+    /// The address for the controller listener at `index` in `controller.listener.names`: the advertised one if it is
+    /// set, and otherwise the one it listens on.
     fn advertised_controller(&self, index: usize, name: &str) -> Option<Endpoint> {
         let named = |endpoint: &&Endpoint| endpoint.listener.eq_ignore_ascii_case(name);
         let told = self
@@ -240,7 +258,7 @@ impl BrokerConfig {
         }
     }
 
-    /// The directories that contain the logs.
+    /// The directories that contain the logs: `log.dirs`, or `log.dir` if that is not set.
     pub fn log_dirs(&self) -> &[String] {
         match self.values.get("log.dirs") {
             Value::Null => self.values.list("log.dir"),
@@ -248,17 +266,18 @@ impl BrokerConfig {
         }
     }
 
+    /// `metadata.log.dir`, or the first log dir if that is not set.
     pub fn metadata_log_dir(&self) -> &str {
         let first = self.log_dirs().first().map_or("", String::as_str);
         self.values.text("metadata.log.dir").unwrap_or(first)
     }
 
-    /// Consumers read from a replica in their own rack (KIP-392).
+    /// Whether consumers are sent to a replica in their own rack (KIP-392).
     pub fn selects_replicas_by_rack(&self) -> bool {
         self.values.text("replica.selector.class") == Some("org.apache.kafka.common.replica.RackAwareReplicaSelector")
     }
 
-    /// Log directories that get no new partitions.
+    /// Log dirs that get no new partitions (KIP-1066). `*` stands for all of them.
     pub fn cordoned_log_dirs(&self) -> &[String] {
         let cordoned = self.values.list("cordoned.log.dirs");
         if cordoned.iter().any(|dir| dir == "*") {
@@ -268,7 +287,8 @@ impl BrokerConfig {
         }
     }
 
-    /// Value of a key for a SASL mechanism on a listener. If it is not set, that of the listener, and otherwise the general one.
+    /// Value of a key for a SASL mechanism on a listener. Falls back to the listener's value, and then to the general
+    /// one.
     pub fn mechanism_value(&self, listener: &str, mechanism: &str, name: &str) -> Result<Value, ConfigError> {
         let own = mechanism_key(listener, mechanism, name);
         match (self.given.get(&own), keys::broker(name)) {
@@ -307,7 +327,8 @@ impl BrokerConfig {
         self.copying_rate("follower.replication.throttled.rate")
     }
 
-    /// Reads a replication limit. These limits can only be set at run time, so there is no default in the key tables.
+    /// Reads a replication limit; `i64::MAX` if there is none. These limits can only be set at run time, so they are
+    /// not in `values`.
     fn copying_rate(&self, name: &str) -> i64 {
         let given = self.given.get(name).zip(keys::dynamic_broker(name));
         let limit = given.and_then(|(text, key)| key.parse(text).ok()?.as_number());
@@ -325,14 +346,15 @@ impl BrokerConfig {
     }
 }
 
-/// Keys that contain the name of a listener or provider are not in the tables.
+/// Whether the key contains the name of a listener or config provider. Such keys cannot be in the tables.
 fn is_prefixed(name: &str) -> bool {
     ["listener.name.", "config.providers."]
         .iter()
         .any(|prefix| name.starts_with(prefix))
 }
 
-/// Listener names with their security protocols. If the map is not configured, controller listeners use PLAINTEXT, unless another listener is secure.
+/// Listener names with their security protocols. If the map is not configured, controller listeners use PLAINTEXT,
+/// unless another listener is secure.
 fn protocols(given: &Properties, values: &Values) -> Result<ProtocolMap, ConfigError> {
     let mut map = listener::parse_protocol_map(values.text("listener.security.protocol.map").unwrap_or(""))?;
     if given.contains_key("listener.security.protocol.map") {
@@ -359,6 +381,8 @@ fn protocols(given: &Properties, values: &Values) -> Result<ProtocolMap, ConfigE
     Ok(map)
 }
 
+/// Name and protocol of the inter-broker listener. Without `inter.broker.listener.name`, it is named after
+/// `security.inter.broker.protocol`.
 fn inter_broker(
     given: &Properties,
     values: &Values,

@@ -4,32 +4,47 @@ use crate::config::error::ConfigError;
 use crate::config::value::Value;
 use crate::config::voters;
 
-/// The check of a key. Lists may be empty unless the name contains `Some`, and must not be null unless it contains `Null`.
+/// The condition that a key's value must meet, besides having the right type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Check {
     Any,
     AtLeast(i64),
+    /// Both bounds are inclusive.
     Between(i64, i64),
     /// A fraction between 0 and this value.
     UpTo(f64),
+    /// A string that equals one of these.
     OneOf(&'static [&'static str]),
     OneOfAnyCase(&'static [&'static str]),
+    /// A string that is null or has at least one character.
     NonEmpty,
     NonNull,
+    /// A list, possibly empty, without empty entries. It must not be null.
     Names,
+    /// Like `Names`, with at least one entry.
     SomeNames,
+    /// Null, or a list as for `Names`.
     NamesOrNull,
+    /// Null, or a list as for `SomeNames`.
     SomeNamesOrNull,
+    /// A list, possibly empty, whose entries are all among these.
     AnyOf(&'static [&'static str]),
+    /// Like `AnyOf`, with at least one entry.
     SomeOf(&'static [&'static str]),
+    /// 1 to 9, or -1 for the codec's default.
     GzipLevel,
+    /// A list of `id@host:port`.
     Voters,
+    /// A list of `host:port`.
     Servers,
+    /// A list of `partition:broker`, or `*`.
     ThrottledReplicas,
+    /// `earliest`, `latest` or `by_duration:` with an ISO 8601 duration.
     OffsetReset,
 }
 
 impl Check {
+    /// Checks a parsed value. The key's `name` is only used in the error message.
     pub fn ensure(&self, name: &str, value: &Value) -> Result<(), ConfigError> {
         match *self {
             Check::Any => Ok(()),
@@ -76,6 +91,7 @@ impl Check {
                 },
             ),
             Check::GzipLevel => gzip_level(name, value),
+            // Only the syntax is checked here. `BrokerConfig` parses these lists again to keep the addresses.
             Check::Voters => voters::parse_voters(value.as_list()).map(drop),
             Check::Servers => value
                 .as_list()
@@ -88,8 +104,11 @@ impl Check {
 }
 
 struct ListRule {
+    /// Whether the list may have no entries.
     empty: bool,
+    /// Whether the value may be null.
     null: bool,
+    /// The permitted entries. If there are none, any entry that is not empty is permitted.
     allowed: &'static [&'static str],
 }
 
@@ -230,7 +249,8 @@ fn offset_reset(name: &str, value: &Value) -> Result<(), ConfigError> {
     Err(ConfigError::value(name, text, &reason))
 }
 
-/// Whether the text is an ISO 8601 duration in days, hours, minutes and seconds, such as `P1DT2H3M4.5S`. Each part is optional, but one is needed.
+/// Whether the text is an ISO 8601 duration in days, hours, minutes and seconds, such as `P1DT2H3M4.5S`. Each part is
+/// optional, but one is needed.
 fn is_duration(text: &str) -> bool {
     let upper = text.to_ascii_uppercase();
     let Some(rest) = upper.strip_prefix('P') else {
@@ -257,6 +277,7 @@ fn is_duration(text: &str) -> bool {
     seconds && days
 }
 
+/// Whether the text is the number in front of a unit of a duration. With `fraction`, it may have up to nine decimals.
 fn is_amount(text: &str, fraction: bool) -> bool {
     let unsigned = text.strip_prefix('+').unwrap_or(text);
     let (whole, part) = unsigned.split_once('.').unwrap_or((unsigned, ""));

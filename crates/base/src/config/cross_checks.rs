@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 type Checked = Result<(), ConfigError>;
 
+/// Returns the first contradiction. Problems that do not prevent the start are added to `config.warnings`.
 pub fn check(config: &mut BrokerConfig) -> Checked {
     group::check_broker(&config.values)?;
     early_start_listeners(config)?;
@@ -55,11 +56,13 @@ fn rebalance_protocols(config: &BrokerConfig) -> Checked {
     }
 }
 
+/// Checks node id, log times, cleaner memory and replication timeouts.
 fn numbers(config: &BrokerConfig) -> Checked {
     if config.node_id != config.values.int("broker.id") {
         let text = "You must set `node.id` to the same value as `broker.id`.";
         return Err(ConfigError::Invalid(text.to_owned()));
     }
+    // These times can be given in several units, so compare them after conversion to topic keys.
     let logs = topic::broker_defaults(&config.values);
     let long = |name: &str| logs.get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
     require(long("segment.ms") >= 1, || {
@@ -91,6 +94,7 @@ fn numbers(config: &BrokerConfig) -> Checked {
     })
 }
 
+/// Checks that the voters and the controller listeners fit `process.roles`.
 fn roles(config: &BrokerConfig) -> Checked {
     if config.implicit {
         return Ok(());
@@ -114,11 +118,13 @@ fn roles(config: &BrokerConfig) -> Checked {
     }
 }
 
+/// Formats the ids of the voters like a set in Scala, as in Kafka's messages.
 fn voter_set(config: &BrokerConfig) -> String {
     let ids: Vec<String> = config.voters.iter().map(|(id, _)| id.to_string()).collect();
     format!("controller.quorum.voters=Set({})", ids.join(", "))
 }
 
+/// A node that is only a broker is no voter and opens no controller listener, but must know that listener's protocol.
 fn broker_only(config: &BrokerConfig) -> Checked {
     let id = config.node_id;
     require(!config.voters.iter().any(|(voter, _)| *voter == id), || {
@@ -150,6 +156,7 @@ fn broker_only(config: &BrokerConfig) -> Checked {
     })
 }
 
+/// A node that is only a controller opens no listeners for clients.
 fn controller_only(config: &BrokerConfig) -> Checked {
     require(
         config.advertised_controller_listeners().len() == config.listeners.len(),
@@ -173,6 +180,7 @@ fn controller_only(config: &BrokerConfig) -> Checked {
     )
 }
 
+/// Checks for every controller, whether or not it is also a broker.
 fn controller(config: &BrokerConfig) -> Checked {
     let id = config.node_id;
     require(
@@ -197,6 +205,7 @@ fn controller(config: &BrokerConfig) -> Checked {
     })
 }
 
+/// Checks that the advertised listeners are open, include the inter-broker listener, and have routable addresses.
 fn listeners(config: &BrokerConfig) -> Checked {
     let told = config.advertised_broker_listeners();
     if config.roles.broker {
@@ -229,7 +238,8 @@ fn listeners(config: &BrokerConfig) -> Checked {
         })?;
         cordoned(config)?;
     }
-    // Without an advertised address, a listener may be open on all interfaces: each client is told the address that it connected to.
+    // Without an advertised address, a listener may be open on all interfaces: each client is told the address that it
+    // connected to.
     let unroutable = |endpoint: &listener::Endpoint| endpoint.host.as_deref() == Some("0.0.0.0");
     require(
         !told
@@ -263,6 +273,7 @@ fn cordoned(config: &BrokerConfig) -> Checked {
     })
 }
 
+/// Checks the inter-broker SASL mechanism, the limits for connections, and the authorizer.
 fn connections(config: &BrokerConfig) -> Checked {
     let mechanism = config.values.text("sasl.mechanism.inter.broker.protocol").unwrap_or("");
     let enabled = config.listener_value(&config.inter_broker_listener, "sasl.enabled.mechanisms")?;
@@ -303,7 +314,8 @@ fn authorizer(class: &str) -> Checked {
     }
 }
 
-/// A listener with a callback class of its own must be refused: without that class, it would accept clients that the class would reject.
+/// A listener with a callback class of its own must be refused: without that class, it would accept clients that the
+/// class would reject.
 fn classes_of_listeners(config: &BrokerConfig) -> Checked {
     for endpoint in &config.listeners {
         let prefix = listener::listener_key(&endpoint.listener, "");
@@ -322,6 +334,7 @@ fn classes_of_listeners(config: &BrokerConfig) -> Checked {
     Ok(())
 }
 
+/// Checks `max.connections.per.ip` and its overrides.
 fn per_ip(config: &BrokerConfig) -> Checked {
     let name = "max.connections.per.ip.overrides";
     let overrides = listener::pairs(name, config.values.text(name).unwrap_or(""))?;

@@ -1,4 +1,8 @@
 //! Content of a DescribeConfigs response: each key with its value, source and synonyms.
+//!
+//! A value can be set in several places. In order of precedence, these are: the topic or group itself, the dynamic
+//! configs of this broker, those of all brokers, the properties file, and the default. The response names the place
+//! that is in force as the source, and lists all of them as synonyms (KIP-226).
 
 use crate::config::error::ConfigError;
 use crate::config::key::{Key, Kind};
@@ -10,17 +14,22 @@ use std::collections::HashSet;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Source {
+    /// Set for this topic.
     Topic = 1,
+    /// Set at run time for this broker.
     DynamicBroker = 2,
+    /// Set at run time for all brokers.
     DynamicDefaultBroker = 3,
+    /// Set in the properties file or on the command line.
     StaticBroker = 4,
+    /// Not set anywhere.
     Default = 5,
     BrokerLogger = 6,
     ClientMetrics = 7,
     Group = 8,
 }
 
-/// A value with lower precedence, or the one that is in force.
+/// One of the places where a value is set, possibly under another key such as `log.retention.hours`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     pub name: String,
@@ -35,8 +44,10 @@ pub struct Entry {
     pub name: String,
     /// `None` if there is no value or if it is secret.
     pub value: Option<String>,
+    /// Whether the key cannot be changed at run time.
     pub read_only: bool,
     pub source: Source,
+    /// True for passwords, and for unknown keys because they might be passwords.
     pub sensitive: bool,
     /// All places where the value is set, sorted by precedence. The first one is in force.
     pub synonyms: Vec<Synonym>,
@@ -81,6 +92,8 @@ pub fn broker(live: &LiveConfig) -> Vec<Entry> {
         .filter(|key| !key.is_internal())
         .map(|key| key.name)
         .collect();
+    // Also list what was set but is not in the tables, such as the keys of single listeners, and internal keys that
+    // were set.
     names.extend(current.given().keys().map(String::as_str));
     names.sort_unstable();
     names.dedup();
@@ -102,6 +115,7 @@ pub fn all_brokers(live: &LiveConfig) -> Vec<Entry> {
         .collect()
 }
 
+/// Describes one broker key. Without `one_broker`, only the defaults for all brokers are listed as synonyms.
 fn broker_entry(live: &LiveConfig, name: &str, value: Option<String>, one_broker: bool) -> Entry {
     let names = broker_synonyms(name);
     let known = keys::broker(name).or_else(|| keys::dynamic_broker(name));
@@ -118,6 +132,7 @@ fn broker_entry(live: &LiveConfig, name: &str, value: Option<String>, one_broker
 
 /// All names that can set a broker value, sorted by precedence.
 fn broker_synonyms(name: &str) -> Vec<String> {
+    // These keys can have a SASL mechanism between the listener prefix and their name.
     const BY_MECHANISM: [&str; 5] = [
         "sasl.jaas.config",
         "sasl.login.callback.handler.class",
@@ -138,7 +153,8 @@ fn broker_synonyms(name: &str) -> Vec<String> {
     }
 }
 
-/// The values with these names from all sources, sorted by precedence. Values that take precedence over `name` itself are left out.
+/// The values with these names from all sources, sorted by precedence. Values that take precedence over `name` itself
+/// are left out.
 fn synonyms(live: &LiveConfig, name: &str, names: &[String], sensitive: bool) -> Vec<Synonym> {
     let mut found = Vec::new();
     let mut level = |values: &dyn Fn(&str) -> Option<String>, source: Source| {
@@ -224,6 +240,7 @@ fn converted(text: &str, factor: i64) -> String {
     }
 }
 
+/// If the resource sets the key itself, puts that value first among the synonyms, because it takes precedence.
 fn add_own(behind: &mut Vec<Synonym>, key: &Key, own: &Properties, value: &Option<String>, source: Source) {
     if own.contains_key(key.name) {
         behind.insert(

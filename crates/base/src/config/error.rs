@@ -1,4 +1,5 @@
-//! Why a configuration or a change is refused. The messages are the same as in Kafka, because users and tests search for them.
+//! Why a configuration or a change is refused. The messages are the same as in Kafka, because users and tests search
+//! for them.
 
 use crate::types::ErrorCode;
 use std::fmt;

@@ -2,6 +2,7 @@
 
 use crate::config::broker::BrokerConfig;
 
+// Declares methods of `BrokerConfig`. A row is `method: type = "key"`, where the type is a method of `Values`.
 macro_rules! getters {
     ($($name:ident: $type:ident = $key:literal;)*) => {
         impl BrokerConfig {

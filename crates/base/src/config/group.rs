@@ -1,4 +1,8 @@
 //! Group configuration: checks it against the broker's limits, and combines it with the broker's defaults.
+//!
+//! A group can override some `group.*` keys of the broker for itself, within minimums and maximums that only the broker
+//! sets. `validate` refuses a change outside these limits. `effective` clamps stored values instead, because the
+//! broker's limits may have changed since they were written.
 
 use crate::config::error::ConfigError;
 use crate::config::values::Values;
@@ -13,6 +17,8 @@ struct Bound {
     only_if_set: bool,
 }
 
+// Declares the bounds. A row has the group key, the broker keys for minimum and maximum (`_` for none), and when to
+// check.
 macro_rules! bounds {
     ($($key:literal $from:tt .. $to:tt $when:ident;)*) => {
         &[$(Bound { key: $key, least: bounds!(@$from), most: bounds!(@$to), only_if_set: bounds!(@$when) },)*]
@@ -39,9 +45,11 @@ static BOUNDS: &[Bound] = bounds! {
     "streams.assignment.interval.ms" "group.streams.min.assignment.interval.ms" .. "group.streams.max.assignment.interval.ms" when_set;
 };
 
+/// The group types that have their own keys `group.<type>.*`. Classic groups cannot be configured one by one.
 const FAMILIES: [&str; 3] = ["consumer", "share", "streams"];
 
-/// The assignors for `group.consumer.assignors` and `group.share.assignors`, with the Java classes that can be used instead of the names.
+/// The assignors for `group.consumer.assignors` and `group.share.assignors`, with the Java classes that can be used
+/// instead of the names.
 const ASSIGNORS: [(&str, &[(&str, &str)]); 2] = [
     (
         "consumer",
@@ -63,6 +71,7 @@ fn assignors_exist(values: &Values) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Checks the codec numbers of the internal topics: 0 is none, 1 to 4 are gzip, snappy, lz4 and zstd.
 fn codecs_exist(values: &Values) -> Result<(), ConfigError> {
     for topic in ["offsets.topic", "share.coordinator.state.topic"] {
         let id = values.int(&format!("{topic}.compression.codec"));
@@ -186,7 +195,8 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
     Ok(())
 }
 
-/// The values that apply to a group: its own ones, limited to the broker's current limits, and the broker's defaults. Invalid values are ignored.
+/// The values that apply to a group: its own ones, limited to the broker's current limits, and the broker's defaults.
+/// Invalid values are ignored.
 pub fn effective(broker: &BrokerConfig, given: &Properties) -> Result<Values, ConfigError> {
     let mut combined = broker_defaults(broker.values());
     for (name, text) in given {

@@ -1,15 +1,21 @@
-//! Reads the JAAS file from `-Djava.security.auth.login.config`, and converts its logins to `sasl.jaas.config` keys of the listeners.
+//! Reads the JAAS file from `-Djava.security.auth.login.config`, and converts its logins to `sasl.jaas.config` keys of
+//! the listeners.
+//!
+//! A file consists of sections such as `KafkaServer { module flag option=value …; };`. After the conversion, the rest
+//! of the program only has to know `sasl.jaas.config`.
 
 use crate::config::jaas_words::{Word, Words};
 use crate::config::listener::{SecurityProtocol, mechanism_key, parse_protocol_map};
 use crate::config::{Properties, java_options};
 use std::{fs, mem};
 
+/// Java system property with the path of the JAAS file.
 const PROPERTY: &str = "java.security.auth.login.config";
 /// Section that applies to all listeners. A section `NAME.KafkaServer` applies only to the listener with that name.
 const SECTION: &str = "KafkaServer";
 /// Java system property that restricts the allowed login modules.
 const ALLOWED: &str = "org.apache.kafka.allowed.login.modules";
+/// Section with the login of clients.
 const OF_CLIENTS: &str = "KafkaClient";
 
 /// Supported login modules, by the end of their class name, with the SASL mechanisms that each supports.
@@ -20,7 +26,8 @@ const MODULES: [(&str, &[&str]); 4] = [
     (".Krb5LoginModule", &["gssapi"]),
 ];
 
-/// Adds the logins from the file to a node's configuration. Keys that are already set take precedence. The file is read only if a listener uses SASL.
+/// Adds the logins from the file to a node's configuration. Keys that are already set take precedence. The file is read
+/// only if a listener uses SASL.
 pub fn add_to(given: &mut Properties) -> Result<(), String> {
     let named = |key: &str| given.get(key).map_or("", String::as_str).split(',');
     let opened = named("listeners").filter_map(|listener| Some(listener.split_once("://")?.0));
@@ -51,7 +58,8 @@ pub fn add_to(given: &mut Properties) -> Result<(), String> {
     Ok(())
 }
 
-/// The login of a client that does not set `sasl.jaas.config`.
+/// The login of a client that does not set `sasl.jaas.config`: the module for this mechanism in the section
+/// `KafkaClient`, or else the first one there.
 pub fn of_client(mechanism: &str) -> Result<String, String> {
     let mechanism = mechanism.to_lowercase();
     let found = found(|text| {
@@ -72,7 +80,7 @@ pub fn of_client(mechanism: &str) -> Result<String, String> {
     })
 }
 
-/// Reads from the JAAS file, if one is named.
+/// Calls `read` with the text of the JAAS file. Returns `None` if no file is named. Errors include the path.
 fn found<T>(read: impl FnOnce(&str) -> Result<T, String>) -> Result<Option<T>, String> {
     let options = java_options::given();
     let Some(file) = file(&options) else { return Ok(None) };
@@ -128,7 +136,8 @@ fn mechanisms(module: &str) -> &'static [&'static str] {
     known.map_or(&[], |(_, mechanisms)| mechanisms)
 }
 
-/// Replaces system properties in the options. For example, `password="${kafka.password}"` uses the value of `-Dkafka.password=…`.
+/// Replaces system properties in the options. For example, `password="${kafka.password}"` uses the value of
+/// `-Dkafka.password=…`.
 fn with_properties(module: &str, options: &str) -> Result<String, String> {
     let mut pieces = module.split("${");
     let mut read = pieces.next().unwrap_or_default().to_owned();
@@ -164,7 +173,8 @@ fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
     Ok(sections)
 }
 
-/// Reads the login modules up to the end of the section. Each is returned as written, with single spaces between its words.
+/// Reads the login modules up to the end of the section. Each is returned as written, with single spaces between its
+/// words.
 fn modules(words: &mut Words<'_>) -> Result<Vec<String>, String> {
     let (mut modules, mut module) = (Vec::new(), String::new());
     loop {

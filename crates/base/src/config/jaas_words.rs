@@ -16,6 +16,7 @@ impl<'a> Words<'a> {
         Words(text.chars())
     }
 
+    /// Reads the next word, and skips white space and comments before it. Returns `None` at the end of the text.
     pub fn read(&mut self) -> Result<Option<Word>, String> {
         Ok(self.read_as_written()?.map(|(word, _)| word))
     }
@@ -72,7 +73,8 @@ impl<'a> Words<'a> {
         word
     }
 
-    /// Reads an octal escape. As in Java it is at most 255, so a third digit is read only if the first one is at most 3.
+    /// Reads an octal escape. As in Java it is at most 255, so a third digit is read only if the first one is at most
+    /// 3.
     fn octal(&mut self, first: char) -> char {
         let most = if first <= '3' { 3 } else { 2 };
         let (mut code, mut digit) = (0, Some(first));
@@ -86,6 +88,7 @@ impl<'a> Words<'a> {
         char::from_u32(code).unwrap_or_default()
     }
 
+    /// Reads a string after its opening quote, and resolves escapes. It must end on the same line.
     fn quoted(&mut self, quote: char) -> Result<String, String> {
         let unended = || "JAAS config has a quote without an end".to_owned();
         let mut text = String::new();

@@ -1,5 +1,7 @@
-//! Java options in `KAFKA_OPTS`, which Kafka's scripts pass to Java. Some system properties restrict what a configuration may use.
+//! Java options in `KAFKA_OPTS`, which Kafka's scripts pass to Java. Some system properties restrict what a
+//! configuration may use.
 
+/// The content of `KAFKA_OPTS`; empty if it is not set.
 pub fn given() -> String {
     std::env::var("KAFKA_OPTS").unwrap_or_default()
 }
@@ -10,7 +12,8 @@ pub fn property<'o>(options: &'o str, name: &str) -> Option<&'o str> {
     words.find_map(|word| word.strip_prefix("-D")?.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Whether a system property with a list of allowed values contains this one. If the property is not set, everything is allowed.
+/// Whether a system property with a list of allowed values contains this one. If the property is not set, everything is
+/// allowed.
 pub fn allow(options: &str, list: &str, wanted: &str) -> bool {
     property(options, list).is_none_or(|list| {
         list.trim_matches(['"', '\''])

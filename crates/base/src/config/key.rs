@@ -12,6 +12,7 @@ pub struct Key {
     pub check: Check,
     pub importance: Importance,
     pub origin: Origin,
+    /// The description that DescribeConfigs returns on request.
     pub documentation: &'static str,
 }
 
@@ -26,15 +27,19 @@ pub enum Kind {
     Long = 5,
     Double = 6,
     List = 7,
+    /// The name of a Java class. Only Kafka's own classes are accepted.
     Class = 8,
+    /// A string that is hidden in descriptions and messages.
     Password = 9,
 }
 
 /// The value that a key has if it is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Default {
+    /// There is no default, so leaving the key out is an error.
     Required,
     Null,
+    /// Written as in a properties file, and parsed by the key's type.
     Text(&'static str),
 }
 
@@ -56,7 +61,8 @@ pub enum Origin {
     PerBroker,
     /// A broker key that can be changed at run time, for one broker or for all.
     ClusterWide,
-    /// A key of a topic or group. Its default is the first of these broker keys that is set, multiplied by the factor to convert the unit.
+    /// A key of a topic or group. Its default is the first of these broker keys that is set, multiplied by the factor
+    /// to convert the unit.
     From(&'static [(&'static str, i64)]),
     /// A key of a topic, group or client that has no corresponding broker key.
     Own,
@@ -67,6 +73,7 @@ impl Key {
         self.importance == Importance::Internal
     }
 
+    /// Whether the value must be hidden in responses and messages.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
@@ -103,6 +110,7 @@ impl Key {
         }
     }
 
+    /// The default as in a properties file. `None` if it is null or the key is required.
     pub fn default_text(&self) -> Option<&'static str> {
         match self.default {
             Default::Text(text) => Some(text),

@@ -1,4 +1,5 @@
-//! Listeners: parses `NAME://host:port` and the map from names to security protocols, and checks which listeners may share a port.
+//! Listeners: parses `NAME://host:port` and the map from names to security protocols, and checks which listeners may
+//! share a port.
 
 use crate::config::error::ConfigError;
 use crate::config::{value, voters};
@@ -52,6 +53,7 @@ pub struct Endpoint {
     pub protocol: SecurityProtocol,
     /// `None` listens on all interfaces, and advertises the host name of this machine.
     pub host: Option<String>,
+    /// Port 0 lets the operating system choose a free one.
     pub port: i32,
 }
 
@@ -83,6 +85,7 @@ pub fn parse_listeners(entries: &[String], map: &ProtocolMap, opened: bool) -> R
     })
 }
 
+/// Parses `NAME://host:port`. The host may be empty, or an IPv6 address in brackets.
 fn parse_listener(entry: &str, map: &ProtocolMap) -> Result<Endpoint, String> {
     let unreadable = || format!("Unable to parse {entry} to a broker endpoint");
     let (name, address) = entry.rsplit_once("://").ok_or_else(unreadable)?;
@@ -126,6 +129,7 @@ pub fn normalized(name: &str) -> Result<String, String> {
     }
 }
 
+/// Checks that the names differ and, for `opened` listeners, the ports. Port 0 may occur several times.
 fn distinct(endpoints: &[Endpoint], entries: &[String], opened: bool) -> Result<(), String> {
     let list = format!("[{}]", entries.join(", "));
     let mut names: Vec<&str> = endpoints.iter().map(|endpoint| endpoint.listener.as_str()).collect();
@@ -157,6 +161,7 @@ fn may_share(port: i32, sharing: &[&Endpoint], list: &str) -> Result<(), String>
     if unnamed > 1 {
         return Err(format!("Each listener must have a different port, listeners: {list}"));
     }
+    // `addresses` has one entry for each listener with an IP address; `unnamed` counts those with a host name or none.
     match addresses[..] {
         [] => Ok(()),
         [first, second] if first != second && unnamed == 0 => Ok(()),

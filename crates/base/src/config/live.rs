@@ -1,5 +1,8 @@
 //! The configuration of a running broker: its properties file, overridden by the dynamic configs for all brokers and
 //! for this one. Also checks changes of dynamic configs.
+//!
+//! A change passes through here twice. `validate` refuses it before it is written to the metadata log. `with` applies
+//! what the log contains; it cannot refuse any more, so it skips invalid values with a warning.
 
 use crate::config::error::ConfigError;
 use crate::config::key::Origin;
@@ -7,14 +10,19 @@ use crate::config::values::Values;
 use crate::config::{BrokerConfig, Properties, keys, reconfigure};
 use std::sync::Arc;
 
+/// Normally a static key. It can be changed at run time only with `BrokerConfig::tells_anew`.
 const ADVERTISED: &str = "advertised.listeners";
 
 /// A configuration with all its sources.
 #[derive(Clone, Debug)]
 pub struct LiveConfig {
+    /// The configuration with which the process was started.
     pub(super) start: Arc<BrokerConfig>,
+    /// The valid dynamic configs for all brokers. They override `start`.
     pub(super) for_all: Properties,
+    /// The valid dynamic configs for this broker. They override `for_all`.
     pub(super) for_this: Properties,
+    /// The three sources combined.
     current: Arc<BrokerConfig>,
 }
 
@@ -27,6 +35,7 @@ pub struct Update {
 }
 
 impl LiveConfig {
+    /// The configuration before any dynamic config has been read from the metadata log.
     pub fn new(start: BrokerConfig) -> LiveConfig {
         let start = Arc::new(start);
         LiveConfig {
@@ -42,8 +51,8 @@ impl LiveConfig {
         &self.current
     }
 
-    /// Applies the dynamic configs for all brokers and for this one. Invalid values are ignored: they were checked when they were written, but
-    /// perhaps against another configuration file.
+    /// Applies the dynamic configs for all brokers and for this one. Invalid values are ignored: they were checked when
+    /// they were written, but perhaps against another configuration file.
     pub fn with(&self, for_all: &Properties, for_this: &Properties) -> Update {
         let mut warnings = Vec::new();
         let mut config = self.clone();
@@ -75,16 +84,20 @@ impl LiveConfig {
         reconfigure::check(&self.current, &next)
     }
 
-    /// Returns the stored values without invalid ones.
+    /// Returns the stored values without those that `with` would ignore. `for_this` is false for the defaults of all
+    /// brokers.
     pub fn usable(&self, stored: &Properties, for_this: bool) -> Properties {
         self.keep_usable(stored, for_this, &mut Vec::new())
     }
 
+    /// Whether the key can only be set in the properties file. Unknown keys are not static, so they may be set at run
+    /// time.
     fn is_static(&self, name: &str) -> bool {
         let is_told_anew = name == ADVERTISED && self.start.tells_anew;
         !is_told_anew && keys::broker(name).is_some() && keys::dynamic_broker(name).is_none()
     }
 
+    /// Refuses keys that cannot be set at run time or at this level, and values that are invalid by themselves.
     fn names_allowed(&self, proposed: &Properties, for_this: bool) -> Result<(), ConfigError> {
         let refuse = |text: &str, wrong: &dyn Fn(&str) -> bool| {
             let names: Vec<&str> = proposed.keys().map(String::as_str).filter(|name| wrong(name)).collect();
@@ -112,6 +125,7 @@ impl LiveConfig {
         }
     }
 
+    /// Makes the same checks as `names_allowed`, but drops the offending values with a warning instead of failing.
     fn keep_usable(&self, stored: &Properties, for_this: bool, warnings: &mut Vec<String>) -> Properties {
         let mut usable = Properties::new();
         for (name, text) in stored {
@@ -157,6 +171,7 @@ pub(super) fn listener_base(name: &str) -> Option<&str> {
     rest.split_once('.').map(|(_, base)| base)
 }
 
+/// Whether the key can be set only for one broker, and not as a default for all.
 fn is_per_broker(name: &str) -> bool {
     match listener_base(name) {
         Some(base) => !CLUSTER_WIDE_LISTENER.contains(&base),
@@ -164,12 +179,14 @@ fn is_per_broker(name: &str) -> bool {
     }
 }
 
+/// Why the text is no valid value for a dynamic key. `None` if it is valid, or if the key is not a known dynamic one.
 fn type_error(name: &str, text: &str) -> Option<ConfigError> {
     let base = listener_base(name).unwrap_or(name);
     keys::dynamic_broker(base)?.parse(text).err()
 }
 
-/// A dynamic value also replaces its synonyms. For example, `log.roll.hours` set at run time overrides `log.roll.ms` in the file.
+/// A dynamic value also replaces its synonyms. For example, `log.roll.hours` set at run time overrides `log.roll.ms` in
+/// the file.
 fn overlay(given: &mut Properties, values: &Properties) {
     for (name, text) in values {
         for synonym in synonyms(name) {

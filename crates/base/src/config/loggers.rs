@@ -6,18 +6,22 @@ use crate::config::error::ConfigError;
 use crate::types::NodeId;
 use std::collections::BTreeMap;
 
+/// The logger from which all others inherit their level. Its own level cannot be removed.
 pub const ROOT: &str = "root";
+/// The levels that Kafka accepts, in the order in which its error message lists them.
 const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
 /// Access to the levels of the loggers.
 pub trait Loggers {
     /// The level of each logger by name, including the root logger.
     fn levels(&self) -> BTreeMap<String, String>;
+    /// Sets the level of a logger. The caller has checked that both exist.
     fn set(&self, logger: &str, level: &str);
     /// Resets the logger to the level of its parent.
     fn unset(&self, logger: &str);
 }
 
+/// The entries for a DescribeConfigs response: one for each logger, with its level as the value.
 pub fn describe(loggers: &dyn Loggers) -> Vec<Entry> {
     let levels = loggers.levels().into_iter();
     levels

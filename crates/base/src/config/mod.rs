@@ -1,7 +1,14 @@
 //! Kafka's configuration: the name, type, default, check and documentation of every key, and the typed values.
 //!
-//! All keys are declared in the tables in `keys`. Parsing, checking, describing and altering work on these tables.
-//! This module opens no files or sockets, except for TLS key stores, which `tls` reads.
+//! All keys are declared in the tables in `keys`. Parsing, checking, describing and altering work on these tables. The
+//! only files that are read are the JAAS file, TLS stores (through `tls`) and OAuth keys and tokens (through
+//! `identity`).
+//!
+//! Begin with `key` and one of the tables. Then:
+//! - `broker` turns a properties file into a `BrokerConfig`, and `cross_checks` refuses contradictions.
+//! - `live` adds the dynamic configs from the metadata log.
+//! - `topic` and `group` combine the values of a topic or group with the broker's defaults.
+//! - `describe` and `alter` have the logic of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 
 pub mod alter;
 pub mod bearer;

@@ -5,6 +5,7 @@ use crate::config::Properties;
 /// An invalid `\u` escape, which is the only error that a properties file can have.
 #[derive(Debug, PartialEq, Eq)]
 pub struct MalformedEscape {
+    /// Counted from 1. For a continued line, the number of its first part.
     pub line: usize,
 }
 
@@ -29,6 +30,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     for (index, natural) in whole.split('\n').enumerate() {
         let line = natural.trim_start_matches(is_space);
         let backslashes = line.bytes().rev().take_while(|byte| *byte == b'\\').count();
+        // A backslash at the end continues the line, unless it is itself escaped by another one.
         let goes_on = backslashes % 2 == 1;
         let content = if goes_on {
             line.strip_suffix('\\').unwrap_or(line)
@@ -70,6 +72,7 @@ fn split(line: &str) -> (&str, &str) {
 
 /// Returns `None` if `\u` is not followed by four hexadecimal digits.
 fn unescape(raw: &str) -> Option<String> {
+    // Collect UTF-16 units, because a character above U+FFFF is written as two `\u` escapes.
     let mut units: Vec<u16> = Vec::with_capacity(raw.len());
     let mut characters = raw.chars();
     let mut buffer = [0; 2];

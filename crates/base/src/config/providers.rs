@@ -1,11 +1,13 @@
 //! `config.providers` (KIP-297): replaces variables such as `${provider:path:key}` and `${provider:key}` in values.
 //!
-//! Kafka's three providers are supported by their class names. Other classes cannot be loaded. The caller does the I/O through the trait `Provider`.
+//! Kafka's three providers are supported by their class names. Other classes cannot be loaded. The caller does the I/O
+//! through the trait `Provider`.
 
 use crate::config::Properties;
 use crate::config::error::ConfigError;
 use std::collections::BTreeMap;
 
+/// Java package of Kafka's own providers.
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// The supported providers.
@@ -62,6 +64,7 @@ pub fn expand(
     Ok(expanded)
 }
 
+/// The values of `config.providers.<provider>.param.*`, without that prefix.
 fn parameters(given: &Properties, provider: &str) -> Properties {
     let prefix = format!("config.providers.{provider}.param.");
     let own = given
@@ -70,6 +73,7 @@ fn parameters(given: &Properties, provider: &str) -> Properties {
     own.collect()
 }
 
+/// Replaces the variables in one value. The inserted text is not searched for further variables.
 fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<String, String> {
     let (mut replaced, mut rest) = (String::new(), text);
     while let Some(AroundVariable {
@@ -92,6 +96,7 @@ fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<
     Ok(replaced)
 }
 
+/// The parts of `${provider:path:key}`. The path is empty in the short form `${provider:key}`.
 struct Variable<'a> {
     provider: &'a str,
     path: &'a str,
@@ -113,6 +118,7 @@ fn next_variable(text: &str) -> Option<AroundVariable<'_>> {
         let (inside, after) = opened.split_once('}')?;
         let begins = from + before.len();
         let Some((provider, rest)) = inside.split_once(':') else {
+            // Without a colon this is no variable of a provider. Leave it, and search on.
             from = begins + 2;
             continue;
         };

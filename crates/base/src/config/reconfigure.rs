@@ -1,4 +1,7 @@
 //! Checks whether a running broker can switch to another configuration.
+//!
+//! The new configuration has already passed the checks that apply at the start. These are the further ones that compare
+//! it with the current configuration, such as how fast a thread pool may grow.
 
 use crate::config::listener::{Endpoint, ProtocolMap};
 use crate::config::live::{CLUSTER_WIDE_LISTENER, PER_LISTENER};
@@ -6,6 +9,7 @@ use crate::config::values::Values;
 use crate::config::{BrokerConfig, ConfigError, Properties, keys, topic};
 use std::collections::BTreeSet;
 
+/// Sizes of thread pools. As in Kafka, one change may at most halve or double them.
 const POOLS: [&str; 8] = [
     "num.io.threads",
     "num.replica.fetchers",
@@ -56,6 +60,7 @@ pub fn check(from: &BrokerConfig, to: &BrokerConfig) -> Result<(), ConfigError> 
     cleaner(from.log_cleaner_threads(), to.log_cleaner_threads()).map_err(wrap)
 }
 
+/// Names of the keys that were added, removed or given another value.
 fn changed<'a>(from: &'a Properties, to: &'a Properties) -> BTreeSet<&'a str> {
     let names = from.keys().chain(to.keys());
     names
@@ -143,6 +148,7 @@ fn cleaner(old: i32, new: i32) -> Result<(), String> {
     }
 }
 
+/// Checks that the broker's defaults do not keep local data longer than the whole partition.
 fn local_retention(to: &BrokerConfig) -> Result<(), ConfigError> {
     let logs = Values::parse(keys::topic::TOPIC.iter(), &topic::broker_defaults(to.values()))?;
     for name in ["retention.ms", "retention.bytes"] {
@@ -153,6 +159,8 @@ fn local_retention(to: &BrokerConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Listeners may be added and removed, but an advertised one must stay, and an open one keeps its protocol and its
+/// `fixed` values.
 fn listeners(from: &BrokerConfig, to: &BrokerConfig) -> Result<(), String> {
     let told = from.advertised_broker_listeners();
     let opened = |name: &String| to.listeners.iter().any(|endpoint| endpoint.listener == *name);

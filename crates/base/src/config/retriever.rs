@@ -12,11 +12,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Java package of Kafka's OAuth classes. Their names select the behaviour; no class is loaded.
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 impl BrokerConfig {
-    /// The tokens with which this node logs in to other nodes on this listener. `options` contains the options of the JAAS login.
+    /// The tokens with which this node logs in to other nodes on this listener. `options` contains the options of the
+    /// JAAS login.
     pub fn own_tokens(&self, listener: &str, options: &BTreeMap<String, String>) -> Result<Arc<Wallet>, String> {
         let value = |name: &str| self.mechanism_value(listener, "OAUTHBEARER", name);
         let given = Given { value: &value, options };
@@ -24,7 +26,7 @@ impl BrokerConfig {
     }
 }
 
-/// The same for a client, from its properties.
+/// The source of a client's tokens, from its properties. `options` contains the options of the JAAS login.
 pub fn tokens_of_client(given: &Properties, options: &BTreeMap<String, String>) -> Result<Arc<Wallet>, String> {
     let value = |name: &str| match (given.get(name), keys::broker(name)) {
         (Some(text), Some(key)) => key.parse(text),
@@ -37,8 +39,11 @@ pub fn tokens_of_client(given: &Properties, options: &BTreeMap<String, String>) 
     Ok(Arc::new(Wallet::new(given.retriever()?, given.refresh()?)))
 }
 
+/// The two sources of OAuth settings, so that nodes and clients can share the code that reads them.
 struct Given<'a> {
+    /// Looks up a configuration key.
     value: &'a dyn Fn(&str) -> Result<Value, ConfigError>,
+    /// The options of the JAAS login.
     options: &'a BTreeMap<String, String>,
 }
 
@@ -47,6 +52,7 @@ impl Given<'_> {
         (self.value)(name).map_err(|error| error.to_string())
     }
 
+    /// The trimmed value. `None` if it is not set or blank.
     fn text(&self, name: &str) -> Result<Option<String>, String> {
         let value = self.value(name)?;
         let text = value.as_text().map(str::trim).filter(|text| !text.is_empty());
@@ -61,6 +67,7 @@ impl Given<'_> {
         Ok(self.value(name)?.as_number().map(|number| number as i64))
     }
 
+    /// Reads a key in milliseconds. Negative values become zero.
     fn time(&self, name: &str) -> Result<Option<Duration>, String> {
         let time = self.number(name)?;
         Ok(time.map(|time| Duration::from_millis(u64::try_from(time).unwrap_or(0))))
@@ -83,6 +90,7 @@ impl Given<'_> {
         })
     }
 
+    /// Chooses the source of tokens by `sasl.login.callback.handler.class`. Without that key, tokens are unsigned.
     fn retriever(&self) -> Result<Retriever, String> {
         let key = "sasl.login.callback.handler.class";
         let named = self.text(key)?;
@@ -98,6 +106,8 @@ impl Given<'_> {
         }
     }
 
+    /// Tokens of an identity provider: from a `file:` URL, or from its endpoint with the grant that the retriever class
+    /// stands for.
     fn of_provider(&self) -> Result<Retriever, String> {
         let url = self.needed(URL)?;
         allowed("urls", URL, &url)?;
@@ -161,6 +171,7 @@ impl Given<'_> {
         })
     }
 
+    /// A ready-made assertion from a file if one is configured, and otherwise the settings to sign one.
     fn assertion(&self) -> Result<Assertion, String> {
         let file = |key: &str| {
             let path = self.text(key)?;
@@ -252,8 +263,8 @@ fn list(text: &str) -> Vec<Json> {
     }
 }
 
-/// Respects Kafka's system properties `org.apache.kafka.sasl.oauthbearer.allowed.urls` and `….files`, which limit what may be read. Without them,
-/// everything in the configuration is allowed.
+/// Respects Kafka's system properties `org.apache.kafka.sasl.oauthbearer.allowed.urls` and `….files`, which limit what
+/// may be read. Without them, everything in the configuration is allowed.
 pub(super) fn allowed(what: &str, key: &str, wanted: &str) -> Result<(), String> {
     let property = format!("org.apache.kafka.sasl.oauthbearer.allowed.{what}");
     if !java_options::allow(&java_options::given(), &property, wanted) {

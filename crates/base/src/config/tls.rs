@@ -1,4 +1,5 @@
-//! Settings `ssl.*` of listeners and clients. The keys of a listener (`listener.name.NAME.ssl.*`) take precedence over the general ones.
+//! Settings `ssl.*` of listeners and clients. The keys of a listener (`listener.name.NAME.ssl.*`) take precedence over
+//! the general ones.
 
 use crate::config::listener::{SecurityProtocol, listener_key};
 use crate::config::value::Value;
@@ -24,6 +25,7 @@ impl BrokerConfig {
         self.way(&self.inter_broker_listener)
     }
 
+    /// How to connect to controllers: with the settings of the first listener in `controller.listener.names`.
     pub fn way_to_controllers(&self) -> Way {
         self.way(self.controller_listener_names().first().map_or("", String::as_str))
     }
@@ -36,8 +38,8 @@ impl BrokerConfig {
         }
     }
 
-    /// Reads all stores, or those that have changed. Stores that cannot be read keep their content, and the errors are returned. `serves` tells
-    /// whether clients are being served with the current stores.
+    /// Reads all stores, or those that have changed. Stores that cannot be read keep their content, and the errors are
+    /// returned. `serves` tells whether clients are being served with the current stores.
     pub fn read_stores(&self, serves: bool) -> Result<Vec<String>, ConfigError> {
         let wanted = self.tls_wanted()?;
         Ok(system::may_take_long(|| self.tls.follow(wanted, serves)))
@@ -49,7 +51,8 @@ impl BrokerConfig {
         system::may_take_long(|| self.tls.check(wanted))
     }
 
-    /// TLS settings by listener: for all listeners of this node, and for the one through which it connects to controllers.
+    /// TLS settings by listener: for all listeners of this node, and for the one through which it connects to
+    /// controllers.
     fn tls_wanted(&self) -> Result<Vec<ListenerTls>, ConfigError> {
         let opened = self
             .listeners
@@ -86,7 +89,8 @@ impl BrokerConfig {
     }
 }
 
-/// TLS settings of a client. The error is a line for the user.
+/// Whether and how a client uses TLS, by `security.protocol` and `ssl.*`. Reads the stores. The error is a line for the
+/// user.
 pub fn client_security(given: &Properties) -> Result<Security, String> {
     let named = given.get("security.protocol").map_or("PLAINTEXT", |name| name.trim());
     let unknown =
@@ -99,6 +103,7 @@ pub fn client_security(given: &Properties) -> Result<Security, String> {
     Ok(Security::Tls(Arc::new(Secured::new(settings)?)))
 }
 
+/// The `ssl.*` settings of a client. The keys have the same types and defaults as those of a broker.
 pub(super) fn client_settings(given: &Properties) -> Result<Settings, ConfigError> {
     settings(|name| match (given.get(name), keys::broker(name)) {
         (Some(text), Some(key)) => key.parse(text),
@@ -107,6 +112,7 @@ pub(super) fn client_settings(given: &Properties) -> Result<Settings, ConfigErro
     })
 }
 
+/// Collects all `ssl.*` keys through `value`. No file is read yet.
 fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<Settings, ConfigError> {
     let text = |name: &str| Ok::<_, ConfigError>(value(name)?.as_text().map(str::to_owned));
     let list = |name: &str| Ok::<_, ConfigError>(value(name)?.as_list().to_vec());

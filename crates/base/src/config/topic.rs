@@ -23,7 +23,7 @@ pub enum Compression {
     },
 }
 
-/// Who sets the timestamp of a record: the producer or the broker.
+/// Whether a record keeps the producer's timestamp, or gets the broker's time when it is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
     CreateTime,
@@ -35,38 +35,56 @@ pub enum TimestampType {
 pub struct TopicConfig {
     /// `segment.bytes`, or `internal.segment.bytes` if that is set.
     pub segment_bytes: i32,
+    /// Age at which the active segment is rolled even if it is not full.
     pub segment_ms: i64,
+    /// At most this much is randomly taken off `segment_ms`, so that partitions do not all roll at once.
     pub segment_jitter_ms: i64,
+    /// Maximum size of an index file.
     pub segment_index_bytes: i32,
+    /// Bytes of batches between two entries of the offset index.
     pub index_interval_bytes: i32,
+    /// -1 keeps records forever.
     pub retention_ms: i64,
+    /// Limit for each partition, not for the topic. -1 means no limit.
     pub retention_bytes: i64,
     /// Equals `retention_ms`, unless remote storage has its own limit.
     pub local_retention_ms: i64,
     pub local_retention_bytes: i64,
+    /// Whether `cleanup.policy` contains `compact`. It may contain both policies, or neither.
     pub compact: bool,
+    /// Whether `cleanup.policy` contains `delete`, so that the retention limits apply.
     pub delete: bool,
+    /// How long compaction keeps tombstones, so that consumers have time to see them.
     pub delete_retention_ms: i64,
+    /// Records that are younger than this are not compacted.
     pub min_compaction_lag_ms: i64,
+    /// Records that are older than this make the log due for compaction, whatever its dirty ratio.
     pub max_compaction_lag_ms: i64,
+    /// Share of uncompacted bytes at which the log is due for compaction.
     pub min_cleanable_dirty_ratio: f64,
+    /// Number of unflushed records at which the log is flushed. By default, that is left to the operating system.
     pub flush_messages: i64,
     pub flush_ms: i64,
     pub file_delete_delay_ms: i64,
     pub preallocate: bool,
+    /// Limit for a whole batch after compression, not for a single record.
     pub max_message_bytes: i32,
     pub compression: Compression,
     pub timestamp_type: TimestampType,
+    /// How far a producer's timestamp may be behind the broker's clock.
     pub timestamp_before_max_ms: i64,
+    /// How far a producer's timestamp may be ahead of the broker's clock.
     pub timestamp_after_max_ms: i64,
+    /// With fewer in-sync replicas, writes with `acks=all` are refused.
     pub min_insync_replicas: i32,
+    /// Whether a replica that is not in sync may become the leader, at the price of lost records.
     pub unclean_leader_election: bool,
     pub remote_storage: bool,
 }
 
 impl TopicConfig {
-    /// Combines a topic's own values with the broker's defaults. A value that cannot be parsed counts as not set. It can
-    /// only come from another implementation.
+    /// Combines a topic's own values with the broker's defaults. A value that cannot be parsed counts as not set. It
+    /// can only come from another implementation.
     pub fn new(broker: &BrokerConfig, own: &Properties) -> TopicConfig {
         let mut values = broker.topic_values.clone();
         for (name, text) in own {
@@ -79,6 +97,7 @@ impl TopicConfig {
 
     fn from_values(values: &Values) -> TopicConfig {
         let policy = values.list("cleanup.policy");
+        // A local limit of -2 means the same as the limit for the whole partition.
         let limited = |local: i64, whole: i64| if local == -2 { whole } else { local };
         let (retention_ms, retention_bytes) = (values.long("retention.ms"), values.long("retention.bytes"));
         let internal = values
@@ -136,7 +155,8 @@ fn compression(values: &Values) -> Compression {
     }
 }
 
-/// Defaults for topics without configs of their own: the broker's values under the names and in the units of topic configs.
+/// Defaults for topics without configs of their own: the broker's values under the names and in the units of topic
+/// configs.
 pub fn broker_defaults(values: &Values) -> Properties {
     let mut defaults = Properties::new();
     for key in keys::topic::TOPIC {
@@ -147,6 +167,7 @@ pub fn broker_defaults(values: &Values) -> Properties {
     defaults
 }
 
+/// The value of the first of the key's broker synonyms that is not null, converted to the key's unit.
 fn broker_default(key: &Key, values: &Values) -> Option<String> {
     let set = |(name, _): &&(&str, i64)| !values.get(name).is_null();
     let (name, factor) = key.synonyms().iter().find(set)?;
@@ -158,7 +179,8 @@ fn broker_default(key: &Key, values: &Values) -> Option<String> {
     }
 }
 
-/// Checks all values that a topic sets, not only the changed ones. `before` contains its current values; it is empty for a new topic.
+/// Checks all values that a topic sets, not only the changed ones. `before` contains its current values; it is empty
+/// for a new topic.
 pub fn validate(broker: &BrokerConfig, before: &Properties, own: &Properties) -> Result<(), ConfigError> {
     if let Some(name) = own.keys().find(|name| keys::topic(name).is_none()) {
         return Err(ConfigError::Refused(format!("Unknown topic config name: {name}")));
@@ -182,6 +204,7 @@ pub fn validate(broker: &BrokerConfig, before: &Properties, own: &Properties) ->
     }
 }
 
+/// Tiered storage can be switched off only if the topic also agrees to delete its remote data.
 fn remote_storage_off(before: &Properties, values: &Values) -> Result<(), ConfigError> {
     let was_on = before
         .get("remote.storage.enable")
@@ -198,6 +221,7 @@ fn remote_storage_off(before: &Properties, values: &Values) -> Result<(), Config
     Ok(())
 }
 
+/// Checks a topic that has tiered storage switched on (KIP-405).
 fn remote_storage(broker: &BrokerConfig, values: &Values) -> Result<(), ConfigError> {
     if !broker.remote_storage_enable() {
         return Err(ConfigError::Invalid(
@@ -237,7 +261,8 @@ pub(super) fn local_limit(local: &str, whole: &str, values: &Values) -> Result<(
     check_local_limit((local, values.long(local)), (whole, values.long(whole)))
 }
 
-/// The same check for two values with any names.
+/// Like `local_limit`, for pairs of key name and value. -1 means no limit, and a local -2 means the same as the whole
+/// partition.
 pub(super) fn check_local_limit((local, part): (&str, i64), (whole, all): (&str, i64)) -> Result<(), ConfigError> {
     if all <= -1 || part == -2 {
         return Ok(());

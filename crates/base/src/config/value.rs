@@ -6,6 +6,7 @@ use crate::config::key::{Key, Kind};
 /// A value with its type.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
+    /// The key is not set and has no default.
     Null,
     Boolean(bool),
     String(String),
@@ -25,7 +26,8 @@ impl Value {
         let parsed = match key.kind {
             Kind::Boolean => return boolean(key, text, trimmed),
             Kind::String => Some(Value::String(trimmed.to_owned())),
-            // An unknown class must be an error. Ignoring it could make the node less secure than its configuration says.
+            // An unknown class must be an error. Ignoring it could make the node less secure than its configuration
+            // says.
             Kind::Class if !trimmed.starts_with("org.apache.kafka.") => {
                 return Err(ConfigError::value(
                     key.name,
@@ -49,6 +51,7 @@ impl Value {
         *self == Value::Null
     }
 
+    /// Any numeric value, for comparisons. Longs above 2^53 lose precision.
     pub fn as_number(&self) -> Option<f64> {
         match self {
             Value::Int(number) => Some(f64::from(*number)),
@@ -128,6 +131,7 @@ pub fn list(trimmed: &str) -> Vec<String> {
     clean.map(str::to_owned).collect()
 }
 
+/// Removes repeated entries, and keeps the order of the others.
 fn distinct(entries: Vec<String>) -> Vec<String> {
     let mut seen = std::collections::HashSet::new();
     entries.into_iter().filter(|entry| seen.insert(entry.clone())).collect()

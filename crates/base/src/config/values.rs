@@ -1,4 +1,5 @@
-//! The typed values of all keys of a table. Asking for a key that is not in the table, or for the wrong type, is a programming error and panics.
+//! The typed values of all keys of a table. Asking for a key that is not in the table, or for the wrong type, is a
+//! programming error and panics.
 
 use crate::config::Properties;
 use crate::config::error::ConfigError;
@@ -29,6 +30,7 @@ impl Values {
         self.0.insert(key.name, value);
     }
 
+    /// Panics if the table has no such key.
     pub fn get(&self, name: &str) -> &Value {
         match self.0.get(name) {
             Some(value) => value,
@@ -60,6 +62,7 @@ impl Values {
         }
     }
 
+    /// Like `long`, for a key whose default is null.
     pub fn optional_long(&self, name: &str) -> Option<i64> {
         (!self.get(name).is_null()).then(|| self.long(name))
     }

@@ -3,9 +3,10 @@
 use crate::config::error::ConfigError;
 use crate::types::NodeId;
 
-/// Host and port of a controller.
+/// Host and port of a controller or broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
+    /// A name or an IP address. An IPv6 address has no brackets here.
     pub host: String,
     pub port: i32,
 }
@@ -17,6 +18,7 @@ pub fn parse_voters(entries: &[String]) -> Result<Vec<(NodeId, Address)>, Config
 
 fn parse_voter(entry: &str) -> Result<(NodeId, Address), ConfigError> {
     let mut parts: Vec<&str> = entry.split('@').collect();
+    // Drop empty parts at the end, as Java's `String.split` does.
     while parts.last() == Some(&"") {
         parts.pop();
     }
@@ -48,7 +50,8 @@ pub fn parse_server(entry: &str) -> Result<Address, ConfigError> {
     })
 }
 
-/// Parses `host:port`, optionally with a protocol in front and brackets around the host. The error is the name of the invalid part.
+/// Parses `host:port`, optionally with a protocol in front and brackets around the host. The error is the name of the
+/// invalid part.
 pub fn parse_address(text: &str) -> Result<Address, &'static str> {
     let address = match text.split_once("://") {
         Some((protocol, rest))

@@ -1,4 +1,8 @@
 //! The tables of all configuration keys, sorted by subject.
+//!
+//! A row reads `"name" Type = default, check, importance, origin,
+//! "documentation";`. `key.rs` explains the columns, and `check.rs` the checks. To use a new broker key, add a row to a
+//! table here and a line to `getters.rs`.
 
 use crate::config::key::Key;
 use std::collections::HashMap;
@@ -37,6 +41,7 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     BROKER.iter().flat_map(|table| table.iter())
 }
 
+/// Finds a key of the properties file by its plain name, without a listener prefix.
 pub fn broker(name: &str) -> Option<&'static Key> {
     BY_NAME.get(name).copied()
 }
