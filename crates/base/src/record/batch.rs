@@ -10,17 +10,20 @@ use std::borrow::Cow;
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
     pub header: BatchHeader,
+    /// Everything after the header. It is compressed as a whole if the header names a codec.
     pub body: &'a [u8],
 }
 
 impl<'a> Batch<'a> {
-    /// Parses the first batch in `bytes`. Returns `None` if it is incomplete. Does not check the magic number or the checksum.
+    /// Parses the first batch in `bytes`. Returns `None` if it is incomplete. Does not check the magic number or the
+    /// checksum.
     pub fn parse(bytes: &'a [u8]) -> Option<Batch<'a>> {
         let header = BatchHeader::parse(bytes)?;
         let body = bytes.get(HEADER_SIZE..header.size()?)?;
         Some(Batch { header, body })
     }
 
+    /// Whether the CRC-32C in the header matches. It does not cover base offset, length, leader epoch and magic.
     pub fn is_intact(&self) -> bool {
         crc32c::crc32c_append(self.header.crc_of_fields(), self.body) == self.header.crc
     }
@@ -78,6 +81,8 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
+    /// The bytes that have not been returned as batches. After the iteration, this is an incomplete or invalid batch,
+    /// or nothing.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }

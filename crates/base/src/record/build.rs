@@ -1,4 +1,7 @@
 //! Builds record batches for coordinators, the metadata log, transaction markers, recompression and tests.
+//!
+//! Create a `BatchBuilder`, `push` the records, and `finish` it. The builder has no size limit; the caller watches
+//! `size`.
 
 use crate::record::compress;
 use crate::record::compress::{Codec, Compression};
@@ -14,13 +17,16 @@ pub struct BatchSpec {
     pub leader_epoch: LeaderEpoch,
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
+    /// Sequence number of the first record; -1 if the producer is not idempotent.
     pub base_sequence: i32,
     pub transactional: bool,
+    /// Whether the batch contains control records, which consumers do not pass to applications.
     pub control: bool,
     /// If set, all records have this timestamp (LogAppendTime).
     pub append_time: Option<Timestamp>,
 }
 
+/// A batch at offset 0 without producer and leader epoch.
 impl Default for BatchSpec {
     fn default() -> BatchSpec {
         BatchSpec {
@@ -42,10 +48,13 @@ pub type RecordHeader<'a> = (&'a [u8], Option<&'a [u8]>);
 /// A batch that is being built.
 pub struct BatchBuilder {
     spec: BatchSpec,
+    /// The encoded records so far, not yet compressed.
     body: Vec<u8>,
+    /// Reused buffer for one record, whose length must be known before it is added to `body`.
     record: Vec<u8>,
     count: i32,
     last_offset_delta: i32,
+    /// Timestamp of the first record. The others are stored as differences to it.
     base_timestamp: Timestamp,
     max_timestamp: Timestamp,
 }
@@ -97,6 +106,7 @@ impl BatchBuilder {
         self.count += 1;
         let record = &mut self.record;
         record.clear();
+        // The first byte is the record's attributes, which are unused.
         record.push(0);
         put_varlong(record, timestamp.wrapping_sub(self.base_timestamp));
         put_varint(record, self.last_offset_delta);
@@ -111,7 +121,8 @@ impl BatchBuilder {
         self.body.extend_from_slice(&self.record);
     }
 
-    /// Finishes the batch. Compression in memory cannot fail, except for a bug. In that case the batch stays uncompressed.
+    /// Finishes the batch. Compression in memory cannot fail, except for a bug. In that case the batch stays
+    /// uncompressed.
     pub fn finish(self, how: Compression) -> Bytes {
         let (codec, body) = match compress::compress(how, &self.body) {
             Ok(packed) if how.codec != Codec::None => (how.codec, packed),

@@ -1,9 +1,13 @@
 //! Kafka's compression codecs. Decompression works as a stream, so that the caller can limit the memory.
+//!
+//! The records of a batch are compressed together, and the header stays plain. Clients in all languages must be able to
+//! read the result, so the framing matters: snappy is written in the Xerial format, and LZ4 in frames with independent
+//! blocks.
 
 use std::io;
 use std::io::{Read, Write};
 
-/// Codec from `compression.type` or from the attributes of a batch.
+/// Codec from `compression.type` or from the attributes of a batch. The order of the variants gives Kafka's ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Codec {
     None,
@@ -17,6 +21,7 @@ pub enum Codec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compression {
     pub codec: Codec,
+    /// `None` means the codec's default.
     pub level: Option<i32>,
 }
 
@@ -30,7 +35,8 @@ impl Compression {
         Compression { codec, level: None }
     }
 
-    /// Relative cost of compression: how many bytes can be decompressed in the time that compressing one byte takes in the worst case.
+    /// Relative cost of compression: how many bytes can be decompressed in the time that compressing one byte takes in
+    /// the worst case.
     pub fn cost(self) -> u64 {
         match (self.codec, self.level) {
             (Codec::None | Codec::Snappy, _) | (Codec::Lz4, None | Some(9)) => 1,
@@ -43,6 +49,7 @@ impl Compression {
 }
 
 impl Codec {
+    /// The codec for the lowest three bits of a batch's attributes. `None` for an unknown id.
     pub fn from_id(id: i16) -> Option<Codec> {
         match id {
             0 => Some(Codec::None),
@@ -94,6 +101,7 @@ pub fn suits_java(lz4_frame: &[u8]) -> bool {
 pub fn decompress(codec: Codec, bytes: &[u8], limit: usize) -> io::Result<Vec<u8>> {
     let mut out = Vec::new();
     decompressor(codec, bytes)?
+        // One byte more than allowed shows whether the data goes on.
         .take(limit as u64 + 1)
         .read_to_end(&mut out)?;
     if out.len() > limit {
@@ -102,6 +110,7 @@ pub fn decompress(codec: Codec, bytes: &[u8], limit: usize) -> io::Result<Vec<u8
     Ok(out)
 }
 
+/// Compresses data that is completely in memory. `Packer` does it piece by piece.
 pub fn compress(how: Compression, bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut packer = Packer::new(how)?;
     packer.write_all(bytes)?;
@@ -154,6 +163,7 @@ impl Packer {
         }
     }
 
+    /// Ends the compressed stream and returns all of it.
     pub fn finish(self) -> io::Result<Vec<u8>> {
         match self {
             Packer::Plain(bytes) => Ok(bytes),
@@ -188,6 +198,7 @@ impl Write for Packer {
 /// and 700 MB, even if the input is small. So the first part of the input is buffered, and a small input can be
 /// compressed with its exact size.
 pub enum Zstd {
+    /// All input so far fits into `ZSTD_HELD`, and nothing has been compressed yet.
     Held { level: i32, plain: Vec<u8> },
     Streaming(zstd::Encoder<'static, Vec<u8>>),
 }
@@ -196,6 +207,7 @@ pub enum Zstd {
 const ZSTD_HELD: usize = 1 << 20;
 /// From this level on, zstd would use windows above 8 MiB, for which some consumers do not have enough memory.
 const FIRST_ZSTD_LEVEL_WITH_LARGE_WINDOWS: i32 = 20;
+/// 2^23 bytes are 8 MiB.
 const LARGEST_ZSTD_WINDOW_LOG: u32 = 23;
 
 impl Zstd {
@@ -266,14 +278,18 @@ impl Read for Lz4Reader<'_> {
 
 /// The frame format of the library snappy-java (Xerial). Java clients put it around raw snappy blocks.
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
+/// Bytes of input in each block.
 const XERIAL_BLOCK: usize = 32 * 1024;
+/// The magic and two 4-byte version numbers. Blocks follow, each with its length in front.
 const XERIAL_HEADER: usize = 16;
-/// Upper bound for the compression ratio of a snappy block.
+/// Upper bound for the compression ratio of a snappy block. A block states its own size, so without this bound a few
+/// bytes could make the broker allocate gigabytes.
 const SNAPPY_MAX_RATIO: usize = 64;
 
 /// Compresses to the Xerial format.
 pub struct Xerial {
     encoder: snap::raw::Encoder,
+    /// Input that has not been compressed yet.
     block: Vec<u8>,
     out: Vec<u8>,
 }
@@ -318,7 +334,9 @@ impl Xerial {
 /// Decompresses both formats that clients send: Xerial frames, and a single raw block.
 struct SnappyReader<'a> {
     rest: &'a [u8],
+    /// Whether the input has the Xerial format.
     framed: bool,
+    /// The current block after decompression. The bytes before `position` have been read.
     block: Vec<u8>,
     position: usize,
 }

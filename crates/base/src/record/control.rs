@@ -1,4 +1,8 @@
 //! Control records: transaction markers, and records of the metadata quorum.
+//!
+//! A control record lives in a batch with the control flag. It has an offset like any other record, but consumers do
+//! not pass it to applications. Its key is a version and a type, with two bytes each, and its value depends on the
+//! type.
 
 use crate::record::batch::Batch;
 use crate::record::build::{BatchBuilder, BatchSpec};
@@ -11,15 +15,20 @@ use ottla_schema::leader_change_message::{LeaderChangeMessage, Voter};
 use ottla_schema::snapshot_footer_record::SnapshotFooterRecord;
 use ottla_schema::snapshot_header_record::SnapshotHeaderRecord;
 
-/// Type of a control record. Its number is in the record's key.
+/// Type of a control record. Its number is in the record's key, and follows from the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ControlType {
     Abort,
     Commit,
+    /// The first record that a new leader of the metadata quorum writes.
     LeaderChange,
+    /// The first record of a metadata snapshot (KIP-630).
     SnapshotHeader,
+    /// The last record of a metadata snapshot.
     SnapshotFooter,
+    /// The finalized level of `kraft.version` (KIP-853).
     KraftVersion,
+    /// The set of voters of the metadata quorum (KIP-853).
     KraftVoters,
 }
 
@@ -71,7 +80,9 @@ impl ControlType {
 /// A marker that ends a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndMarker {
+    /// `false` means that the transaction was aborted.
     pub commit: bool,
+    /// Lets the partition refuse markers from a transaction coordinator that has been replaced.
     pub coordinator_epoch: i32,
     pub timestamp: Timestamp,
 }
@@ -114,6 +125,7 @@ impl EndMarker {
         } else {
             ControlType::Abort
         };
+        // The value is a 2-byte version, which is 0, and the coordinator epoch.
         let mut value = vec![0, 0];
         value.extend_from_slice(&self.coordinator_epoch.to_be_bytes());
         control_batch(spec, self.timestamp, &[(kind, Bytes::from(value))])
@@ -147,6 +159,7 @@ pub fn leader_change(leader_id: NodeId, voters: &[NodeId], granting: &[NodeId]) 
     change.to_bytes(0)
 }
 
+/// Encodes the value of a SNAPSHOT_HEADER record, with the timestamp of the last record that the snapshot includes.
 pub fn snapshot_header(last_contained_log_timestamp: Timestamp) -> Bytes {
     let header = SnapshotHeaderRecord {
         version: 0,
@@ -155,10 +168,12 @@ pub fn snapshot_header(last_contained_log_timestamp: Timestamp) -> Bytes {
     header.to_bytes(0)
 }
 
+/// Encodes the value of a SNAPSHOT_FOOTER record, which shows that a snapshot is complete.
 pub fn snapshot_footer() -> Bytes {
     SnapshotFooterRecord { version: 0 }.to_bytes(0)
 }
 
+/// Encodes the value of a KRAFT_VERSION record.
 pub fn kraft_version(k_raft_version: i16) -> Bytes {
     let version = KRaftVersionRecord {
         version: 0,

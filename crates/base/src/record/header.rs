@@ -1,4 +1,18 @@
-//! The header of a record batch (magic 2). It has 61 bytes.
+//! The header of a record batch (magic 2). It has 61 bytes, and all numbers are big-endian.
+//!
+//! ```text
+//! position  field              position  field
+//!        0  base offset              27  base timestamp
+//!        8  length                   35  max timestamp
+//!       12  leader epoch             43  producer id
+//!       16  magic                    51  producer epoch
+//!       17  CRC-32C                  53  base sequence
+//!       21  attributes               57  number of records
+//!       23  last offset delta
+//! ```
+//!
+//! The checksum covers everything from the attributes to the end of the batch. So a leader can set the base offset and
+//! the leader epoch without computing it again.
 
 use crate::record::compress::Codec;
 use crate::types::{LeaderEpoch, NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerId, Timestamp, part};
@@ -9,10 +23,12 @@ pub const HEADER_SIZE: usize = 61;
 pub const LOG_OVERHEAD: usize = 12;
 /// Position of the first byte that the checksum covers.
 pub const CRC_START: usize = 21;
-/// Position of the magic number.
+/// Position of the magic number. It is the same in the older formats, so it can be read before the format is known.
 pub const MAGIC_AT: usize = 16;
+/// The only supported format version. Kafka introduced it in 0.11.
 pub const MAGIC: i8 = 2;
 
+// The bits of the attributes.
 const CODEC_MASK: i16 = 0x07;
 const LOG_APPEND_TIME: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
@@ -25,16 +41,24 @@ pub struct BatchHeader {
     pub base_offset: Offset,
     /// Number of bytes after the length field.
     pub length: i32,
+    /// Epoch of the leader that appended the batch. Followers use it to find where their log diverges.
     pub leader_epoch: LeaderEpoch,
     pub magic: i8,
     pub crc: u32,
+    /// The codec and flags. Use the methods below to read and change them.
     pub attributes: i16,
+    /// Last offset minus base offset. It stays the same if compaction removes the last record.
     pub last_offset_delta: i32,
+    /// The records store their timestamps as differences to this one. See also `delete_horizon`.
     pub base_timestamp: Timestamp,
+    /// The latest timestamp of any record. With LogAppendTime, it is the timestamp of all records.
     pub max_timestamp: Timestamp,
+    /// -1 if the producer is neither idempotent nor transactional.
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
+    /// Sequence number of the first record, by which the leader detects duplicates and gaps; -1 if there is none.
     pub base_sequence: i32,
+    /// Number of records. After compaction it can be smaller than the range of offsets, or even 0.
     pub count: i32,
 }
 
@@ -59,6 +83,7 @@ impl BatchHeader {
         })
     }
 
+    /// Writes the fields as they are. After a change, the caller must update `length` and `crc` itself.
     pub fn to_bytes(&self) -> [u8; HEADER_SIZE] {
         let mut bytes = [0; HEADER_SIZE];
         bytes[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -109,6 +134,7 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
+    /// The first offset after this batch.
     pub fn next_offset(&self) -> Offset {
         self.last_offset().saturating_add(1)
     }
@@ -131,6 +157,7 @@ impl BatchHeader {
         self.attributes = (self.attributes & !CODEC_MASK) | codec.id();
     }
 
+    /// Whether the broker has set the timestamp. The timestamps in the records are then ignored.
     pub fn is_log_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME != 0
     }
@@ -147,6 +174,7 @@ impl BatchHeader {
         self.set_flag(TRANSACTIONAL, set);
     }
 
+    /// Whether the batch contains a transaction marker or records of the metadata quorum instead of data.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
@@ -155,16 +183,20 @@ impl BatchHeader {
         self.set_flag(CONTROL, set);
     }
 
-    /// Time from which compaction may remove the tombstones or the marker in this batch. The base timestamp contains it if the attribute is set.
+    /// Time from which compaction may remove the tombstones or the marker in this batch. The base timestamp contains it
+    /// if the attribute is set.
     pub fn delete_horizon(&self) -> Option<Timestamp> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
+    /// Overwrites the base timestamp, so the caller must encode the timestamp deltas of the records again. `None` only
+    /// clears the flag.
     pub fn set_delete_horizon(&mut self, horizon: Option<Timestamp>) {
         self.set_flag(DELETE_HORIZON, horizon.is_some());
         self.base_timestamp = horizon.unwrap_or(self.base_timestamp);
     }
 
+    /// Whether the batch comes from an idempotent or transactional producer, or is a marker for one.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }

@@ -1,6 +1,9 @@
 //! Parses, validates, iterates, builds and compresses record batches.
 //!
 //! A batch is a view of its bytes. This module does not trust any length, count or codec in them.
+//!
+//! Begin with `header` and `reader`, which describe the format, and `batch`. `validate` checks what producers send,
+//! `retain` removes records for compaction, and `build` creates the broker's own batches.
 
 pub mod batch;
 pub mod build;

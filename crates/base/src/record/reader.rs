@@ -1,4 +1,8 @@
 //! Reads the records in a batch, either completely or only the fields that validation needs.
+//!
+//! A record consists of: length, one byte of attributes, timestamp delta, offset delta, key, value, number of headers,
+//! and the headers as pairs of key and value. The numbers are zigzag varints. Each key and value has its length in
+//! front, and -1 means null.
 
 use crate::record::varint::{Source, Stream};
 use crate::types::{Offset, Timestamp};
@@ -32,10 +36,13 @@ impl fmt::Display for RecordFault {
 /// A record. Its data belongs to the batch or to the decompressed buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
+    /// Unused by Kafka, and normally 0.
     pub attributes: i8,
+    /// The offset in the partition, not the delta that is stored.
     pub offset: Offset,
     pub timestamp: Timestamp,
     pub key: Option<&'a [u8]>,
+    /// `None` makes the record a tombstone in a compacted topic.
     pub value: Option<&'a [u8]>,
     /// Number of headers. `headers` returns them.
     pub header_count: u32,
@@ -56,6 +63,7 @@ pub struct Skimmed {
     pub attributes: i8,
     pub timestamp_delta: i64,
     pub offset_delta: i32,
+    /// -1 if the key is null. The same goes for `value_size`.
     pub key_size: i32,
     pub value_size: i32,
 }
@@ -88,7 +96,8 @@ pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
     })
 }
 
-/// Like `skim`, for compressed batches. Most records are completely in the decompressed window, where reading them is faster.
+/// Like `skim`, for compressed batches. Most records are completely in the decompressed window, where reading them is
+/// faster.
 pub fn skim_stream(stream: &mut Stream<impl BufRead>) -> Option<Skimmed> {
     let window = stream.window()?;
     let mut rest = window;
@@ -98,6 +107,7 @@ pub fn skim_stream(stream: &mut Stream<impl BufRead>) -> Option<Skimmed> {
             stream.consume(size);
             Some(record)
         }
+        // The record crosses the end of the window, or is invalid. Read it piece by piece to find out.
         None => skim(stream),
     }
 }
@@ -129,6 +139,7 @@ pub fn read_record<'a>(bytes: &mut &'a [u8], base_offset: Offset, base_timestamp
     })
 }
 
+/// Reads bytes with their length in front. Returns `Some(None)` for null, and `None` if they are malformed.
 fn nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = bytes.varint()?;
     if length < 0 {
@@ -139,6 +150,7 @@ fn nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     Some(Some(taken))
 }
 
+/// Skips bytes with their length in front, and returns that length. It is negative for null.
 fn skip_nullable(source: &mut (impl Source + ?Sized)) -> Option<i32> {
     let length = source.varint()?;
     if let Ok(length) = usize::try_from(length) {

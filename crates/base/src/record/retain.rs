@@ -1,4 +1,8 @@
-//! Removes records from a batch for compaction. The offsets, sequence numbers and epochs of the remaining records do not change.
+//! Removes records from a batch for compaction. The offsets, sequence numbers and epochs of the remaining records do
+//! not change.
+//!
+//! Compaction removes a tombstone in two passes (KIP-534). The first one keeps it and writes a delete horizon into the
+//! batch. A pass after that time removes it.
 
 use crate::record::batch::Batch;
 use crate::record::compress::{Codec, Compression, Packer};
@@ -25,15 +29,17 @@ pub enum Left {
 pub struct Filter {
     /// The delete horizon for tombstones that do not have one yet.
     pub horizon: Timestamp,
-    /// The batch contains a transaction marker, and no records of its transaction remain. The marker then also gets a delete horizon.
+    /// The batch contains a transaction marker, and no records of its transaction remain. The marker then also gets a
+    /// delete horizon.
     pub idle_marker: bool,
 }
 
-/// Maximum size of decompressed records that are kept in memory. Larger ones are decompressed a second time for the copy.
+/// Maximum size of decompressed records that are kept in memory. Larger ones are decompressed a second time for the
+/// copy.
 const HELD: usize = 16 << 20;
 
 impl Filter {
-    /// Keeps the records for which `keep` returns `true`.
+    /// Keeps the records for which `keep` returns `true`. It is called once for each record, in order.
     pub fn apply(&self, batch: &Batch<'_>, mut keep: impl FnMut(&Seen) -> bool) -> Result<Left, RecordFault> {
         let plain = batch.plain_body(HELD);
         let mut records = *batch;
@@ -41,6 +47,7 @@ impl Filter {
             records.header.set_codec(Codec::None);
             records.body = plain;
         }
+        // First pass: decide about each record. The new header depends on all decisions, so copying is a second pass.
         let mut kept = Marks::default();
         let mut summary = Summary::default();
         records.look_through(|record| {
@@ -55,6 +62,7 @@ impl Filter {
             return Ok(Left::Nothing);
         };
         let known = batch.header.delete_horizon();
+        // An existing horizon is never moved, or tombstones could stay forever.
         let new_horizon = known.is_none() && (summary.has_tombstone || self.idle_marker);
         if summary.count == batch.header.count && !new_horizon {
             return Ok(Left::Everything);
@@ -118,6 +126,8 @@ impl Summary {
     }
 }
 
+/// Copies the `kept` records into a new body with the same codec. Their timestamp deltas are converted to the base
+/// timestamp of the new `header`.
 fn rebuild(records: &Batch<'_>, kept: &Marks, mut header: BatchHeader) -> Result<Left, RecordFault> {
     let old = &records.header;
     let time_of = |delta: i64| {
@@ -153,6 +163,7 @@ fn rebuild(records: &Batch<'_>, kept: &Marks, mut header: BatchHeader) -> Result
     Ok(Left::Part(header, body))
 }
 
+/// Number of bytes that are collected before they are passed to the compressor.
 const PIECE: usize = 32 << 10;
 
 /// The header of a batch without records. It still contains the last offset and the producer's last sequence number.
@@ -166,6 +177,7 @@ pub fn emptied(header: &BatchHeader) -> BatchHeader {
     header
 }
 
+/// Sets the length and the checksum. All other fields must be final.
 fn close(header: &mut BatchHeader, body: &[u8]) {
     header.length = (HEADER_SIZE - LOG_OVERHEAD + body.len()) as i32;
     header.crc = crc32c::crc32c_append(header.crc_of_fields(), body);

@@ -16,7 +16,9 @@ pub type KeyHash = (u64, u64);
 pub struct Seen {
     pub offset: Offset,
     pub timestamp: Timestamp,
+    /// `None` if the key is null.
     pub key: Option<KeyHash>,
+    /// `false` for a tombstone.
     pub has_value: bool,
 }
 
@@ -41,7 +43,7 @@ impl Batch<'_> {
         })
     }
 
-    /// Calls `walk` with the decompressed records. It returns `None` if they are invalid.
+    /// Calls `walk` with a source of the decompressed records. `walk` returns `None` if they are invalid.
     pub fn stream<T>(&self, walk: impl FnOnce(&mut dyn Source) -> Option<T>) -> Result<T, RecordFault> {
         let codec = self.header.codec().ok_or(RecordFault::Decompression)?;
         if codec == Codec::None {
@@ -57,6 +59,7 @@ impl Batch<'_> {
     }
 }
 
+/// Reads the next record. `base` contains the base offset and the base timestamp of the batch.
 fn see(source: &mut dyn Source, base: (Offset, Timestamp)) -> Option<Seen> {
     let length = u64::try_from(source.varint()?).ok()?;
     let start = source.taken();
@@ -85,6 +88,7 @@ fn hash_next(source: &mut dyn Source, size: usize) -> Option<KeyHash> {
     Some(halved(&hasher.finalize()))
 }
 
+/// The hash that `Seen::key` has for a record with this key.
 pub fn hash(key: &[u8]) -> KeyHash {
     halved(&Sha256::digest(key))
 }
@@ -110,6 +114,7 @@ pub fn copy(
     let attributes = source.byte()?;
     let (timestamp_delta, offset_delta) = deltas(source.varlong()?, source.varint()?);
     let rest = length.checked_sub(source.taken().wrapping_sub(start))?;
+    // Only the deltas change. Key, value and headers are copied without being parsed.
     let rest = usize::try_from(rest).ok()?;
     scratch.clear();
     scratch.push(attributes);

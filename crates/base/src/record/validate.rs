@@ -2,6 +2,9 @@
 //!
 //! The client's bytes are not copied. Offset and leader epoch are not part of the checksum, so only the header is
 //! replaced, unless the topic uses another codec.
+//!
+//! `check_produce` makes the checks that need no topic. `validate` then checks size and checksum, the header, and each
+//! record, in this order. The order decides which error a client gets for a batch with several faults.
 
 use crate::blocking::may_take_long;
 use crate::record::batch::{Batch, batches};
@@ -14,23 +17,28 @@ use crate::types::{ErrorCode, NO_TIMESTAMP, Timestamp};
 use bytes::Bytes;
 use std::io::{BufReader, BufWriter, Read};
 
-/// Who appends a batch. The topic's limits apply only to clients. Coordinators have their own limits, and must always be able to write.
+/// The source of a batch. The topic's limits apply only to clients. Coordinators have their own limits, and must always
+/// be able to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     Client,
     Coordinator,
+    /// The metadata quorum, for the metadata log.
     Raft,
 }
 
 /// The topic settings that matter for batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchRules {
+    /// Limit for the whole batch, both as it was received and after recompression.
     pub max_message_bytes: u32,
+    /// Whether the broker's time replaces the producer's timestamps. The next two limits then do not apply.
     pub log_append_time: bool,
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
     /// `None` keeps the producer's compression.
     pub compression: Option<Compression>,
+    /// Whether every record needs a key.
     pub compacted: bool,
 }
 
@@ -39,6 +47,7 @@ pub struct BatchRules {
 pub struct Rejection {
     pub code: ErrorCode,
     pub message: String,
+    /// The records that caused the refusal (KIP-467). Empty if the batch as a whole is invalid.
     pub records: Vec<RecordError>,
 }
 
@@ -70,6 +79,7 @@ pub struct Accepted {
     pub header: BatchHeader,
     /// The records, either as received or recompressed.
     pub body: Bytes,
+    /// The broker's timestamp for the Produce response, if the topic uses LogAppendTime.
     pub append_time: Option<Timestamp>,
 }
 
@@ -99,6 +109,7 @@ pub fn check_produce(version: i16, records: &[u8]) -> Result<(), Rejection> {
     if first.header.magic != MAGIC {
         return Err(only("are only allowed to contain record batches with magic version 2"));
     }
+    // Produce v7 was introduced together with zstd (KIP-110).
     if version < 7 && first.header.codec() == Some(Codec::Zstd) {
         let message = format!("Produce requests with version {version} are not allowed to use ZStandard compression");
         return Err(Rejection::new(ErrorCode::UnsupportedCompressionType, message));
@@ -119,13 +130,15 @@ fn is_whole(records: &[u8]) -> bool {
     length.is_some_and(|length| records.len() >= length.saturating_add(12))
 }
 
-/// Checks length and magic number in the same way as Kafka before it parses a batch. If they are invalid, the whole request is refused.
+/// Checks length and magic number in the same way as Kafka before it parses a batch. If they are invalid, the whole
+/// request is refused.
 pub fn framed(records: &[u8]) -> Result<(), Rejection> {
     let corrupt = |message: String| Err(Rejection::new(ErrorCode::CorruptMessage, message));
     let Some(length) = records.get(8..12).and_then(|bytes| bytes.first_chunk::<4>()) else {
         return Ok(());
     };
     let length = i32::from_be_bytes(*length);
+    // The smallest message of the oldest format has 14 bytes: checksum, magic, attributes and two lengths.
     if length < 14 {
         return corrupt(format!(
             "Record size {length} is less than the minimum record overhead (14)"
@@ -138,6 +151,8 @@ pub fn framed(records: &[u8]) -> Result<(), Rejection> {
 }
 
 /// Checks a batch. `partition` is the name of the partition, for messages.
+/// The check first runs with a small budget. If that is not enough, it starts again after the other tasks of this
+/// thread have been moved away, so that one large batch does not delay other clients.
 pub fn validate(
     records: &Bytes,
     rules: &BatchRules,
@@ -153,8 +168,10 @@ pub fn validate(
     }
 }
 
-/// Work that takes a few milliseconds. Work is measured in the number of bytes that can be decompressed in the same time.
+/// Work that takes a few milliseconds. Work is measured in the number of bytes that can be decompressed in the same
+/// time.
 pub const QUICK: u64 = 4 << 20;
+/// No limit on the work.
 pub const ANY_WORK: u64 = u64::MAX;
 
 /// Like `validate`, but returns `None` if the check needs more work than `most`.
@@ -214,6 +231,7 @@ fn judge(
     check.records(body)
 }
 
+/// A batch that is being validated, with everything that the single checks need.
 struct Check<'a> {
     batch: Batch<'a>,
     rules: &'a BatchRules,
@@ -228,6 +246,7 @@ struct Check<'a> {
 struct Walk {
     first_timestamp: Timestamp,
     max_timestamp: Timestamp,
+    /// Whether the offset deltas are 0, 1, 2 and so on. A compressed batch is rebuilt if they are not.
     offsets_in_order: bool,
     /// Decompressed size of the records.
     size: u64,
@@ -238,7 +257,7 @@ impl Check<'_> {
         Err(Rejection::new(ErrorCode::InvalidRecord, message))
     }
 
-    /// Checks the size, the checksum and the fields of the header.
+    /// Checks the magic number, the base offset, the size and the checksum.
     fn envelope(&self) -> Result<(), Rejection> {
         let (header, partition) = (&self.batch.header, self.partition);
         if header.magic != MAGIC {
@@ -268,6 +287,7 @@ impl Check<'_> {
         Ok(())
     }
 
+    /// Checks the codec and, for clients, that offsets, record count, flags and sequence number are consistent.
     fn header(&self) -> Result<(), Rejection> {
         let (header, partition) = (&self.batch.header, self.partition);
         if header.codec().is_none() {
@@ -309,8 +329,10 @@ impl Check<'_> {
         Ok(())
     }
 
+    /// Checks each record, and then either keeps the client's bytes or recompresses them.
     fn records(&self, body: Bytes) -> Result<Accepted, Halt> {
         let source = self.batch.header.codec().unwrap_or(Codec::None);
+        // Uncompressed control batches stay uncompressed, whatever the topic's codec is.
         let target = match self.rules.compression {
             Some(wanted) if !(source == Codec::None && self.batch.header.is_control()) => wanted,
             _ => Compression::of(source),
@@ -385,6 +407,7 @@ impl Check<'_> {
         })
     }
 
+    /// Checks as many records from `next` as the header announces. `kind` is the Java class that Kafka's messages name.
     fn walk_with(&self, mut next: impl FnMut() -> Option<Skimmed>, kind: &str) -> Result<Walk, Rejection> {
         let header = &self.batch.header;
         let mut walk = Walk {
@@ -413,6 +436,7 @@ impl Check<'_> {
         errors.verdict().map(|()| walk)
     }
 
+    /// The error of one record, if any: a missing key in a compacted topic, or an invalid timestamp.
     fn judge(&self, record: &Skimmed, timestamp: Timestamp, kind: &str) -> Option<(ErrorCode, String)> {
         let offset = self
             .batch
@@ -428,6 +452,7 @@ impl Check<'_> {
         }
         if self.origin == Origin::Client && !self.rules.log_append_time && timestamp != NO_TIMESTAMP {
             let (before, after) = (self.rules.timestamp_before_max_ms, self.rules.timestamp_after_max_ms);
+            // Negative for a timestamp in the future.
             let age = self.now.wrapping_sub(timestamp);
             return (age > before || age.wrapping_neg() > after).then(|| {
                 let (first, last) = (self.now.wrapping_sub(before), self.now.wrapping_add(after));
@@ -520,6 +545,7 @@ impl Check<'_> {
         let packer = out.into_inner().map_err(|error| error.into_error());
         let body = packer.and_then(Packer::finish).map_err(failed)?;
         self.check_new_size(body.len())?;
+        // Producer id, epoch and sequence stay as they were, so that duplicates are still detected.
         let mut header = *old;
         header.length = (HEADER_SIZE - LOG_OVERHEAD + body.len()) as i32;
         header.attributes = target.codec.id();
@@ -544,8 +570,10 @@ const WINDOW: usize = 64 * 1024;
 /// Maximum decompressed size of a batch.
 const WALK_LIMIT: u64 = 1 << 31;
 
-/// Computes the checksum after header fields have changed. The records need not be read again, because their part follows from the old checksum.
+/// Computes the checksum after header fields have changed. The records need not be read again, because their part
+/// follows from the old checksum.
 fn crc_with_new_fields(old: &BatchHeader, new: &BatchHeader, body_length: usize) -> u32 {
+    // A CRC is linear: XORing out the old header's contribution leaves that of the records.
     let zero_then_body = crc32c::crc32c_combine(old.crc_of_fields(), 0, body_length);
     let body_part = old.crc ^ zero_then_body;
     crc32c::crc32c_combine(new.crc_of_fields(), 0, body_length) ^ body_part
@@ -557,8 +585,11 @@ const MAX_NAMED: usize = 1_000;
 /// The errors of all records in a batch.
 #[derive(Default)]
 struct RecordErrors {
+    /// The first `MAX_NAMED` errors.
     found: Vec<RecordError>,
+    /// Number of all errors, including those that are not in `found`.
     count: usize,
+    /// One invalid timestamp makes the whole batch fail with INVALID_TIMESTAMP instead of INVALID_RECORD.
     invalid_timestamp: bool,
 }
 

@@ -1,4 +1,7 @@
 //! Zigzag varints, and a common interface to read records from memory or from a decompressor.
+//!
+//! Zigzag encoding maps 0, -1, 1, -2 to 0, 1, 2, 3, so that small negative numbers stay short. A varint stores seven
+//! bits in each byte, the lowest first. The highest bit of a byte is set if another byte follows.
 
 use std::io;
 use std::io::BufRead;
@@ -12,6 +15,7 @@ pub trait Source {
     /// Counts the bytes that were taken. Only differences are meaningful.
     fn taken(&self) -> u64;
 
+    /// Reads a 64-bit number. Returns `None` if it does not end within ten bytes.
     fn varlong(&mut self) -> Option<i64> {
         let mut value: u64 = 0;
         for shift in (0..70).step_by(7) {
@@ -24,6 +28,7 @@ pub trait Source {
         None
     }
 
+    /// Reads a 32-bit number. Returns `None` if it does not end within five bytes.
     fn varint(&mut self) -> Option<i32> {
         let mut value: u32 = 0;
         for shift in (0..35).step_by(7) {
@@ -56,12 +61,14 @@ impl Source for &[u8] {
         Some(())
     }
 
+    /// A slice only knows what is left. The negated length grows by one with each byte that is taken.
     fn taken(&self) -> u64 {
         (self.len() as u64).wrapping_neg()
     }
 }
 
-/// Records from a decompressor. They are read through a small window, so that the memory does not depend on the size of the batch.
+/// Records from a decompressor. They are read through a small window, so that the memory does not depend on the size of
+/// the batch.
 pub struct Stream<R> {
     input: R,
     taken: u64,
@@ -139,6 +146,7 @@ pub fn put_varint(out: &mut Vec<u8>, value: i32) {
     put_varlong(out, i64::from(value));
 }
 
+/// Writes the length and the bytes, or -1 for null.
 pub fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         Some(bytes) => {
