@@ -1,4 +1,5 @@
-//! Assertions (RFC 7523): short-lived tokens that a client signs itself to authenticate to its identity provider (KIP-1139, KIP-1258).
+//! Assertions (RFC 7523): short-lived tokens that a client signs itself to authenticate to its identity provider
+//! (KIP-1139, KIP-1258).
 
 use crate::identity::jwt::Own;
 use crate::identity::text_in;
@@ -17,6 +18,7 @@ use std::path::{Path, PathBuf};
 pub enum Assertion {
     /// A file that another program renews before the assertion expires.
     File(PathBuf),
+    /// A new assertion is signed for each request.
     Signed(Box<Signing>),
 }
 
@@ -25,14 +27,18 @@ pub enum Assertion {
 pub struct Signing {
     /// RS256 or ES256.
     pub algorithm: String,
+    /// PEM file with the private key.
     pub key: PathBuf,
     pub passphrase: Option<String>,
     /// The claims `aud`, `iss` and `sub`, if they are configured.
     pub claims: Vec<(String, Json)>,
     /// File with additional fields for the header and the claims.
     pub template: Option<PathBuf>,
+    /// The claim `exp` is this long after the time of signing.
     pub seconds_after: i64,
+    /// The claim `nbf` is this long before the time of signing, in case the provider's clock is behind.
     pub seconds_before: i64,
+    /// Whether to add a random `jti` claim, by which the provider can detect a replay.
     pub has_id: bool,
 }
 
@@ -53,6 +59,7 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 impl Signing {
+    /// Builds the JWT. The template overrides the configured claims; algorithm, type and times override the template.
     fn make(&self, now: Timestamp) -> Result<String, String> {
         let (mut header, mut claims) = (Vec::new(), self.claims.clone());
         if let Some(path) = &self.template {

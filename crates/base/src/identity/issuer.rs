@@ -18,11 +18,13 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// Where an identity provider publishes its keys.
 #[derive(Clone, PartialEq)]
 pub enum KeySource {
+    /// A key set in a file. It is read again when its modification time changes.
     File(PathBuf),
     /// The settings contain the trusted certificates for this URL.
     Web {
         url: String,
         settings: Box<Settings>,
+        /// Age at which the cached keys are fetched again.
         refresh: Duration,
     },
 }
@@ -49,6 +51,7 @@ struct Held {
     changed: Option<SystemTime>,
     /// Time of the last request for keys.
     asked: Instant,
+    /// Whether a request is running. Logins with a known key then start no second one.
     is_asking: bool,
 }
 
@@ -86,7 +89,8 @@ impl Issuer {
                 held.asked.elapsed() >= if is_new { PAUSE.min(*refresh) } else { *refresh }
             }
         };
-        // If the key is unknown, start another request even if one is running, because that one may have begun before the key was published.
+        // If the key is unknown, start another request even if one is running, because that one may have begun before
+        // the key was published.
         if !is_due || held.is_asking && !is_new {
             return held.keys.clone();
         }
@@ -94,6 +98,8 @@ impl Issuer {
         let known = held.keys.clone();
         let asking = Asking(self.clone(), held.asked);
         drop(held);
+        // Wait for the keys if this login needs them, or if they only come from a file. Otherwise refresh them in the
+        // background.
         if is_new || matches!(self.place, KeySource::File(_)) {
             may_take_long(|| asking.read());
             return self.held.lock().keys.clone();

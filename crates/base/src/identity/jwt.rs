@@ -1,5 +1,8 @@
 //! Verifies tokens (RFC 7515, RFC 7519) that an identity provider has signed with one of its keys (RFC 7517).
 //! Unsigned tokens are refused, and so are signatures that the client could have made itself.
+//!
+//! A token has three parts in URL-safe base64, separated by dots: a header that names the algorithm and the key, the
+//! claims, and a signature over the first two. `judge` checks the signature before it trusts any claim.
 
 use crate::json::Json;
 use crate::types::Timestamp;
@@ -12,7 +15,9 @@ use std::collections::BTreeSet;
 /// Public keys of an identity provider.
 pub struct Keys(Vec<Key>);
 
+/// One entry of a JSON Web Key Set.
 struct Key {
+    /// The field `kid`, by which the header of a token selects the key.
     id: Option<String>,
     /// The only algorithm for which the key may be used, if it is restricted.
     algorithm: Option<String>,
@@ -37,12 +42,14 @@ impl Keys {
         self.0.is_empty()
     }
 
+    /// Whether a key has this `kid`. If not, the provider may have rotated its keys since they were read.
     pub fn has(&self, id: &str) -> bool {
         self.0.iter().any(|key| key.id.as_deref() == Some(id))
     }
 }
 
 impl Key {
+    /// `None` if the key is incomplete, of an unsupported type, or not meant for signatures.
     fn read(key: &Json) -> Option<Key> {
         let is_for_signatures = text_of(key, "use").is_none_or(|usage| usage == "sig");
         let bytes = |name| decode(text_of(key, name)?);
@@ -51,6 +58,7 @@ impl Key {
                 n: bytes("n")?,
                 e: bytes("e")?,
             }),
+            // The byte 4 marks an uncompressed point, which is followed by both coordinates.
             "EC" => Public::Point(
                 text_of(key, "crv")?.to_owned(),
                 [vec![4], bytes("x")?, bytes("y")?].concat(),
@@ -107,12 +115,15 @@ pub struct Bearer {
 
 /// Claims that a token must have besides its subject.
 pub struct Expected {
-    /// The token must be for one of these audiences. If empty, any audience is accepted.
+    /// The token must be for one of these audiences. If there are none, only tokens without an audience are accepted.
     pub audiences: Vec<String>,
+    /// The required value of the claim `iss`. `None` accepts any issuer.
     pub issuer: Option<String>,
     /// Maximum difference between clocks in seconds.
     pub skew: i64,
+    /// Name of the claim that contains the user name, usually `sub`.
     pub subject_claim: String,
+    /// Name of the claim that contains the scopes, usually `scope`.
     pub scope_claim: String,
 }
 
@@ -120,7 +131,9 @@ pub struct Expected {
 #[derive(Clone, PartialEq)]
 pub struct Own {
     pub text: String,
+    /// The claim `iat`, converted to milliseconds.
     pub issued: Option<Timestamp>,
+    /// The claim `exp`, converted to milliseconds.
     pub expires: Timestamp,
 }
 
@@ -131,6 +144,7 @@ impl std::fmt::Debug for Own {
 }
 
 impl Own {
+    /// Checks only the form of a token, and reads its times to know when to replace it.
     pub fn read(text: &str) -> Result<Own, String> {
         let malformed = "Malformed JWT provided; expected three sections (header, payload, and signature)";
         let parts: Vec<&str> = text.trim().split('.').collect();
@@ -171,6 +185,7 @@ pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> R
         Some(id) => Some(id.as_text()?),
         None => None,
     };
+    // A token that names no key is tried with all of them.
     let mut named = keys.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id);
     if !named.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
         return Err("none of the provider's keys has signed it".to_owned());
@@ -178,7 +193,8 @@ pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> R
     let until = check_times(&claims, expected.skew, now.div_euclid(1000))?;
     check_origin(&claims, expected)?;
     check_scopes(&claims, &expected.scope_claim)?;
-    // Trim only what Java trims. Other spaces are part of the name, and removing them would let a user become another one.
+    // Trim only what Java trims. Other spaces are part of the name, and removing them would let a user become another
+    // one.
     let name = text_of(&claims, &expected.subject_claim).unwrap_or_default();
     let user = name.trim_matches(|letter| letter <= ' ');
     if user.is_empty() {
@@ -208,6 +224,7 @@ fn check_times(claims: &Json, skew: i64, now: i64) -> Result<i64, String> {
     Ok(expires)
 }
 
+/// Reads a claim in seconds since 1970. Fractions are cut off.
 fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, String> {
     let wrong = || format!("its claim {name} is no time");
     match given(claims, name)? {
@@ -217,6 +234,7 @@ fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, String> {
     }
 }
 
+/// Checks the audience and the issuer. A token that names audiences is refused unless one of them is expected.
 fn check_origin(claims: &Json, expected: &Expected) -> Result<(), String> {
     let audiences = match given(claims, "aud")? {
         None => Vec::new(),
@@ -264,7 +282,8 @@ fn given<'a>(object: &'a Json, name: &str) -> Result<Option<&'a Json>, String> {
     Ok(object.find(name)?.filter(|value| **value != Json::Null))
 }
 
-/// Refuses an object with a duplicate name, because it is not clear which value was meant.
+/// Decodes the header or the claims of a token. Duplicate names are refused, because it is not clear which value was
+/// meant.
 fn object(part: &str) -> Option<Json> {
     let text = String::from_utf8(decode(part)?).ok()?;
     let read = Json::parse_whole(&text)?;

@@ -1,4 +1,8 @@
 //! OAuth identity providers: verifies tokens with the keys that they publish, and gets tokens for clients.
+//!
+//! This is what the SASL mechanism OAUTHBEARER needs. For the server's side, begin with `issuer`, which caches the
+//! provider's keys, and `jwt`, which checks a token. For the client's side, begin with `wallet`, which keeps a token
+//! fresh, and `retriever`, which fetches it.
 
 pub mod assertion;
 pub mod issuer;
@@ -14,6 +18,7 @@ use std::path::Path;
 /// Maximum size of keys and tokens from files or responses.
 const LARGEST: u64 = 1 << 20;
 
+/// Reads a text file of at most `LARGEST` bytes. The caller adds the path to the error.
 fn text_in(path: &Path) -> Result<String, String> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(LARGEST + 1).read_to_string(&mut text));

@@ -1,4 +1,5 @@
-//! How a client gets its OAuth tokens: it creates them itself, reads them from a file, or requests them from its identity provider (RFC 6749).
+//! How a client gets its OAuth tokens: it creates them itself, reads them from a file, or requests them from its
+//! identity provider (RFC 6749).
 
 use crate::identity::assertion::Assertion;
 use crate::identity::jwt::Own;
@@ -20,8 +21,10 @@ pub enum Retriever {
     /// An unsigned token with these claims. Only servers that do not verify tokens accept it.
     Unsecured {
         claims: Vec<(String, Json)>,
+        /// Lifetime of the token.
         seconds: i64,
     },
+    /// A file that another program keeps filled with a valid token.
     File(PathBuf),
     Endpoint(Box<Endpoint>),
 }
@@ -33,8 +36,9 @@ pub struct Endpoint {
     /// Trusted certificates for the connection.
     pub settings: Settings,
     pub patience: Patience,
-    /// Delay after the first failure, and maximum time for all attempts together.
+    /// Delay after the first failure. It doubles with each further one.
     pub backoff: Duration,
+    /// Maximum time for all attempts together.
     pub backoff_most: Duration,
     pub grant: Grant,
     pub scope: Option<String>,
@@ -47,9 +51,10 @@ pub enum Grant {
     Secret {
         id: String,
         secret: String,
+        /// Whether id, secret and scope are URL-encoded (`sasl.oauthbearer.header.urlencode`).
         is_encoded: bool,
     },
-    /// The same with an assertion instead of the secret.
+    /// The grant `client_credentials` with a signed assertion instead of the secret.
     Asserted { id: Option<String>, assertion: Assertion },
     /// The grant `jwt-bearer`.
     Bearer(Assertion),
@@ -102,12 +107,15 @@ fn place(url: &str) -> &str {
     shown.rsplit_once('@').map_or(shown, |(_, shown)| shown)
 }
 
+/// Why a request for a token has failed.
 enum Failure {
+    /// Another attempt may succeed.
     Passing(String),
     Final(String),
 }
 
 impl Endpoint {
+    /// Repeats the request with exponential backoff until it succeeds, fails for good, or `backoff_most` has passed.
     fn ask_until_answered(&self) -> Result<String, String> {
         let until = Instant::now() + self.backoff_most;
         let mut backoff = self.backoff;
@@ -192,7 +200,8 @@ impl Grant {
             if is_encoded {
                 format!("scope={}", encoded(scope))
             } else {
-                // Some providers expect it like this, which is why `sasl.oauthbearer.header.urlencode` is false by default.
+                // Some providers expect it like this, which is why `sasl.oauthbearer.header.urlencode` is false by
+                // default.
                 format!("scope={scope}")
             }
         });
@@ -223,6 +232,7 @@ fn error_in(text: &str) -> String {
     code.map_or(String::new(), |code| format!(" ({code})"))
 }
 
+/// Takes the token from the provider's response: `access_token`, or else `id_token`.
 fn token_in(text: &str) -> Result<Own, String> {
     let answer = Json::parse(text).ok_or("its answer is no JSON")?;
     let named = |name| {

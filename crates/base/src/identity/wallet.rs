@@ -1,4 +1,7 @@
-//! Keeps a client's token and fetches the next one before it expires, so that logins do not wait for the identity provider.
+//! Keeps a client's token and fetches the next one before it expires, so that logins do not wait for the identity
+//! provider.
+//!
+//! There is no timer. A login that finds the token due starts the request, and still uses the old token.
 
 use crate::identity::jwt::Own;
 use crate::identity::retriever::Retriever;
@@ -12,8 +15,9 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
 
-/// Delays after a failed request. The first one applies while the current token is still valid, the second one if there is none.
+/// Delay after a failed request while the current token is still valid.
 const PAUSE: Duration = Duration::from_secs(10);
+/// Delay after a failed request if there is no valid token.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// When a token is replaced: `sasl.login.refresh.*`.
@@ -23,8 +27,9 @@ pub struct Refresh {
     /// clients send their requests at the same time.
     pub factor: f64,
     pub jitter: f64,
-    /// In milliseconds: the minimum time between two requests, and the minimum time before the token expires.
+    /// Minimum time between two requests, in milliseconds.
     pub least: i64,
+    /// A token is replaced at least this many milliseconds before it expires, if it lives long enough for that.
     pub buffer: i64,
 }
 
@@ -33,6 +38,7 @@ impl Refresh {
     fn due(self, token: &Own, now: Timestamp, chance: f64) -> Timestamp {
         let part = self.factor + self.jitter * chance;
         let of_life = |from: Timestamp| from.saturating_add((token.expires.saturating_sub(from) as f64 * part) as i64);
+        // The token expires too soon to respect both minimums, so use the fraction of the time that it has left.
         if now.saturating_add(self.least).saturating_add(self.buffer) > token.expires {
             return of_life(now);
         }
@@ -57,12 +63,16 @@ struct Held {
     /// When to replace the token.
     due: Timestamp,
     is_asking: bool,
+    /// Time and reason of the last failed request. Logins without a token get this reason until the pause is over.
     failed: Option<(Instant, String)>,
 }
 
+/// What a login finds in the wallet.
 enum Lookup {
     Token(Own),
+    /// There is no valid token, and the last request has just failed for this reason.
     Nothing(String),
+    /// There is no valid token yet, but a request is running.
     Later,
 }
 
@@ -86,6 +96,7 @@ impl Wallet {
         }
     }
 
+    /// Fetches and stores a new token. This call blocks.
     fn renew(&self) -> Result<(), String> {
         let token = self.retriever.retrieve()?;
         if token.expires <= system::date() {
@@ -95,7 +106,7 @@ impl Wallet {
         Ok(())
     }
 
-    /// Returns a valid token.
+    /// Returns a valid token. Waits only if there is none, and then at most for `patience`.
     pub async fn token(self: &Arc<Wallet>, patience: Duration) -> Result<String, String> {
         let waiting = async {
             let mut news = self.news.subscribe();
@@ -111,6 +122,7 @@ impl Wallet {
         waited.unwrap_or_else(|_| Err("the identity provider has not given a token yet".to_owned()))
     }
 
+    /// Returns what is available now, and starts a request in the background if the token is due or missing.
     fn look(self: &Arc<Wallet>) -> Lookup {
         let now = system::date();
         let mut held = self.held.lock();
@@ -178,6 +190,7 @@ impl std::fmt::Debug for Wallet {
 pub struct Wallets(Mutex<Vec<Arc<Wallet>>>);
 
 impl Wallets {
+    /// Returns the wallet with these settings, or creates it. Connections with the same login thus share one token.
     pub fn of(&self, retriever: Retriever, refresh: Refresh) -> Arc<Wallet> {
         let mut wallets = self.0.lock();
         let known = |wallet: &&Arc<Wallet>| wallet.retriever == retriever && wallet.refresh == refresh;

@@ -59,6 +59,8 @@ pub fn post(
     read(request.send(form))
 }
 
+/// An HTTP client that trusts the configured certificates, or else those of the system. It uses no proxy, and follows
+/// no redirect from HTTPS to HTTP.
 fn agent(url: &str, settings: &Settings, patience: Patience, redirects: u32) -> Result<Agent, String> {
     let trusted = tls::trusted(settings)?.unwrap_or_else(tls::trusted_by_system);
     let trusted = trusted

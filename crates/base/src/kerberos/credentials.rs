@@ -17,10 +17,12 @@ const PRINCIPAL: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
 /// Where the keys and tickets of a login are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
+    /// The client's or server's own principal. `None` leaves the choice to the library.
     pub principal: Option<String>,
     /// Path of the keytab. `None` means the system's default.
     keytab: Option<String>,
-    /// Ticket cache that another program fills and renews. Without it, tickets are requested with the keytab.
+    /// `Some` if tickets come from a cache that another program renews; the inner `None` means the default cache.
+    /// Otherwise tickets are requested with the keytab.
     cache: Option<Option<String>>,
 }
 
@@ -28,6 +30,7 @@ impl Credentials {
     pub fn new(options: &BTreeMap<String, String>) -> Credentials {
         let option = |name: &str| options.get(name).map(|text| text.trim().to_owned());
         let is_set = |name: &str| option(name).is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        // If both are set, the keytab is used.
         let uses_cache = is_set("useTicketCache") && !is_set("useKeyTab");
         Credentials {
             principal: option("principal"),
@@ -68,7 +71,8 @@ impl Credentials {
     }
 }
 
-/// Calls `gss_acquire_cred_from`. Only this function accepts a keytab without changing the environment of the whole process.
+/// Calls `gss_acquire_cred_from`. Only this function accepts a keytab without changing the environment of the whole
+/// process.
 fn acquire(principal: Option<&str>, usage: u32, store: &[(&CStr, String)]) -> Result<Cred, Error> {
     let failed = |major, minor| Error {
         major: MajorFlags::from_bits_retain(major),

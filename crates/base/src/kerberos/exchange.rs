@@ -7,9 +7,11 @@ use libgssapi::error::Error;
 use libgssapi::name::Name;
 use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_HOSTBASED_SERVICE, GSS_NT_USER_NAME};
 
+/// The bit for "no security layer" in the first byte of the offer and of the choice.
 const NO_LAYER: u8 = 1;
-/// The supported security layers and the maximum message size, with the same values as in Kafka.
+/// The server's offer: one byte for the supported layers, and three for the maximum message size, as in Kafka.
 const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
+/// The client's reply, in the same format.
 const CHOICE: [u8; 4] = [NO_LAYER, 0, 0, 0];
 
 fn told(error: Error) -> String {
@@ -42,12 +44,17 @@ impl From<Error> for Refused {
 /// Errors of RFC 4120 after which another attempt may succeed: the client is not known yet, the ticket is not valid
 /// yet, or the request is a replay. The numbers are those of the library.
 const FOR_NOW: [u32; 3] = [ERRORS + 21, ERRORS + 33, ERRORS + 34];
+/// The library adds this base to the error numbers of RFC 4120.
 const ERRORS: u32 = -1_765_328_384_i32 as u32;
 
+/// The steps of the exchange, in order.
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
+    /// Kerberos tokens are exchanged until both sides are authenticated.
     Context,
+    /// The server's offer of security layers comes next.
     Offer,
+    /// The client's choice of a layer comes next.
     Choice,
     Over,
 }
@@ -60,6 +67,7 @@ pub struct Acceptor {
 
 /// Result of a client's message.
 pub enum Heard {
+    /// The exchange goes on, and this is sent to the client.
     Answer(Vec<u8>),
     /// The authenticated principal, such as `alice/host@REALM`.
     Principal(String),
@@ -73,6 +81,7 @@ impl Acceptor {
         })
     }
 
+    /// Handles the client's next message.
     pub fn step(&mut self, token: &[u8]) -> Result<Heard, Refused> {
         match self.stage {
             Stage::Context => {
@@ -80,6 +89,8 @@ impl Acceptor {
                 let answer = answer.map(|answer| answer.to_vec()).unwrap_or_default();
                 if self.context.is_complete() {
                     self.stage = Stage::Offer;
+                    // With no last Kerberos token to send, the offer can follow at once. Otherwise the client first
+                    // replies with an empty message.
                     if answer.is_empty() {
                         return self.offer();
                     }

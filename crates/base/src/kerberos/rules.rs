@@ -9,6 +9,8 @@ use crate::java_regex::Replacement;
 use regex::Regex;
 use std::sync::LazyLock;
 
+/// The syntax of a rule. Its groups are: 1 `DEFAULT`, 2 number of components, 3 format, 4 pattern to match, 5 and 6
+/// pattern and replacement, 7 `g`, 8 `L` or `U`.
 static NOTATION: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r"^(?:(DEFAULT)|RULE:\[(\d*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?)").ok()
 });
@@ -22,11 +24,15 @@ pub struct Rules {
 enum Rule {
     Default,
     Made {
+        /// The rule applies only to principals with this many components, not counting the realm.
         components: usize,
         /// `$0` stands for the realm, and `$1` and `$2` for the components.
         format: String,
+        /// The rule applies only if the formatted text matches this pattern.
         fits: Option<Regex>,
+        /// The substitution, and whether it replaces all matches (`g`) or only the first.
         replaces: Option<(Replacement, bool)>,
+        /// `Some(true)` converts to upper case, `Some(false)` to lower case.
         case: Option<bool>,
     },
 }
@@ -40,7 +46,8 @@ impl Rules {
         })
     }
 
-    /// Fails if no rule matches. Such a client is refused.
+    /// The user name from the first rule that applies. Fails if none does; such a client is refused. A name without a
+    /// realm is kept as it is.
     pub fn name(&self, principal: &str) -> Result<String, String> {
         let Some((name, realm)) = principal.split_once('@') else {
             return Ok(principal.to_owned());
@@ -86,6 +93,7 @@ impl Rule {
         })
     }
 
+    /// `parts` are the realm and the components. Returns `None` if the rule does not apply.
     fn apply(&self, parts: &[&str], default_realm: &str) -> Result<Option<String>, String> {
         let name = match self {
             Rule::Default if parts.first() == Some(&default_realm) => parts.get(1).map(|name| (*name).to_owned()),

@@ -16,6 +16,7 @@ const SIGNS: u8 = 0x80;
 const SIGNS_CERTIFICATES: u8 = 0x04;
 /// Version numbers are counted from 0.
 const THIRD_VERSION: u32 = 2;
+// DER tags of the fields that are read here.
 const BOOLEAN: u8 = 0x01;
 const EXTENSIONS: u8 = 0xa3;
 const VERSION: u8 = 0xa0;
@@ -29,9 +30,11 @@ pub struct Certificate<'a> {
     /// Signature algorithm, and the signature.
     pub algorithm: &'a [u8],
     pub signature: &'a [u8],
+    /// Distinguished name of the signing authority, in DER. It equals the `subject` of that authority's certificate.
     pub issuer: &'a [u8],
-    /// Seconds since 1970.
+    /// Start and end of the validity, in seconds since 1970.
     pub valid: [u64; 2],
+    /// Distinguished name of the owner, in DER.
     pub subject: &'a [u8],
     /// Public key with its algorithm.
     pub public_key: &'a [u8],
@@ -51,9 +54,11 @@ impl<'a> Certificate<'a> {
         let mut whole = Der(bytes).enter(SEQUENCE)?;
         let signed = whole.next().filter(|signed| signed.tag == SEQUENCE)?;
         let algorithm = whole.field(SEQUENCE)?;
+        // The first byte of a bit string is the number of unused bits.
         let signature = whole.field(BIT_STRING)?.strip_prefix(&[0])?;
         let mut fields = Der(signed.content);
         let version = fields.enter(VERSION).and_then(|mut version| version.number());
+        // Skip the serial number, and the second copy of the signature algorithm.
         fields.field(INTEGER)?;
         fields.field(SEQUENCE)?;
         let issuer = fields.field(SEQUENCE)?;
@@ -67,6 +72,7 @@ impl<'a> Certificate<'a> {
             let bits = Der(usage).field(BIT_STRING);
             bits.and_then(|bits| bits.get(1).copied()).unwrap_or(0)
         });
+        // Without the key usage extension, the key may be used for anything.
         let may = |bit| usage.is_none_or(|usage| usage & bit != 0);
         let constraints = extension(BASIC_CONSTRAINTS).and_then(|constraints| Der(constraints).enter(SEQUENCE));
         let is_authority = constraints.and_then(|mut constraints| constraints.field(BOOLEAN));
@@ -95,12 +101,14 @@ impl<'a> Certificate<'a> {
         name::rfc_2253(self.subject)
     }
 
-    /// Whether the certificate is valid for this host. As in Java, the common name is used if the alternative names contain no host names.
+    /// Whether the certificate is valid for this host. As in Java, the common name is used if the alternative names
+    /// contain no host names.
     pub fn is_for(&self, host: &str) -> bool {
         let of_kind = |wanted: u8| {
             let names = self.alternatives.iter();
             names.filter(move |(kind, _)| *kind == wanted).map(|(_, name)| *name)
         };
+        // An IP address must be among the alternative names. The common name does not count for it.
         if let Ok(address) = host.parse::<IpAddr>() {
             return match address {
                 IpAddr::V4(address) => of_kind(IP_ADDRESS).any(|known| known == address.octets()),
@@ -115,6 +123,7 @@ impl<'a> Certificate<'a> {
     }
 }
 
+/// The value of the extension with this object id.
 fn extension<'a>(extensions: &'a [u8], id: &[u8]) -> Option<&'a [u8]> {
     let mut all = Der(extensions).enter(SEQUENCE)?;
     let found = all.find(|extension| Der(extension.content).field(OBJECT_ID) == Some(id))?;
@@ -150,6 +159,7 @@ fn seconds(tag: u8, text: &[u8]) -> Option<u64> {
     let mut next = || pairs.next().flatten();
     let year = match next()? {
         century if tag == WITH_CENTURY => century * 100 + next()?,
+        // Two-digit years stand for 1950 to 2049 (RFC 5280).
         year @ 50.. => 1900 + year,
         year => 2000 + year,
     };

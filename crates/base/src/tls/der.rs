@@ -1,4 +1,7 @@
 //! Reads DER, the binary format of certificates, keys and PKCS#12 files. It is a sequence of values, each with a tag.
+//!
+//! A value is a tag byte, a length and the content. A length below 128 takes one byte. Otherwise the lower bits of the
+//! first byte tell how many bytes of length follow.
 
 /// Tags of values.
 pub const INTEGER: u8 = 0x02;
@@ -8,7 +11,7 @@ pub const OBJECT_ID: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 
-/// The remaining bytes.
+/// A reader of consecutive DER values. It holds the bytes that have not been read yet.
 #[derive(Clone, Copy)]
 pub struct Der<'a>(pub &'a [u8]);
 
@@ -63,6 +66,7 @@ impl<'a> Der<'a> {
         self.field(tag).map(Der)
     }
 
+    /// Reads an INTEGER as an unsigned number. `None` if another type comes next, or if it needs more than 32 bits.
     pub fn number(&mut self) -> Option<u32> {
         let bytes = self.field(INTEGER)?;
         let bytes = bytes.strip_prefix(&[0]).unwrap_or(bytes);

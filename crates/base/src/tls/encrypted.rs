@@ -1,4 +1,8 @@
-//! Decrypts private keys (PKCS#8) and PKCS#12 files with a password. Also supports ciphers of old versions of Java and OpenSSL.
+//! Decrypts private keys (PKCS#8) and PKCS#12 files with a password. Also supports ciphers of old versions of Java and
+//! OpenSSL.
+//!
+//! There are two families of schemes. PBES2 (RFC 8018) derives the key with PBKDF2, and names its cipher and hash in
+//! parameters. The older schemes of PKCS#12 have one object id for each cipher, and their own derivation with SHA-1.
 
 use crate::tls::der::{Der, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use aes::{Aes128, Aes192, Aes256};
@@ -13,11 +17,13 @@ use std::num::NonZeroU32;
 /// Maximum number of iterations; a file with more would only delay the start.
 const MOST_ROUNDS: u32 = 10_000_000;
 
-/// Purpose of a key that PKCS#12 derives from a password.
+/// Purpose of a key that PKCS#12 derives from a password. The number is part of the hashed input.
 #[derive(Clone, Copy)]
 pub enum Use {
     Key = 1,
+    /// The initialization vector.
     Start = 2,
+    /// The key for the HMAC of the file.
     Integrity = 3,
 }
 
@@ -53,6 +59,7 @@ pub fn decrypt(algorithm: Der<'_>, content: &[u8], password: &str) -> Result<Vec
     plain.ok_or_else(|| "the password does not fit".to_owned())
 }
 
+/// Decrypts in CBC mode. Returns `None` if the padding is invalid, which is how a wrong password usually shows.
 fn unlock<C: BlockCipherDecrypt + KeyInit>(key: &[u8], start: &[u8], content: &[u8]) -> Option<Vec<u8>> {
     let cipher = C::new_from_slice(key).ok()?;
     let cipher = Decryptor::inner_iv_slice_init(cipher, start).ok()?;
@@ -70,6 +77,7 @@ struct Decryption {
 
 /// Returns the cipher, its key and its initialization vector.
 fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String> {
+    // The object id of PBES2, and the prefix of the ids of PKCS#12's own schemes.
     const WITH_PARAMETERS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
     const OF_PKCS12: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
     let unreadable = || "its encryption cannot be read".to_owned();
@@ -79,6 +87,7 @@ fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String>
     if id == WITH_PARAMETERS {
         return by_parameters(parameters, password);
     }
+    // The lengths are those of the keys in bytes, so the last one is RC2 with 40 bits.
     let (cipher, length) = match id.strip_prefix(OF_PKCS12) {
         Some([3]) => (Cipher::TripleDes, 24),
         Some([5]) => (Cipher::Rc2, 16),
@@ -125,6 +134,7 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, 
     let rounds = derivation.number().ok_or_else(unsupported)?.min(MOST_ROUNDS);
     derivation.number(); // The optional length of the key.
     let hash = derivation.enter(SEQUENCE).and_then(|mut hash| hash.field(OBJECT_ID));
+    // The last number of the object id names the HMAC. SHA-1 is the default.
     let hash = match hash.and_then(|id| id.last()) {
         None | Some(7) => pbkdf2::PBKDF2_HMAC_SHA1,
         Some(9) => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -160,6 +170,7 @@ pub fn derive(
         let length = bytes.len().div_ceil(block) * block;
         bytes.iter().copied().cycle().take(length).collect()
     };
+    // The password is hashed as big-endian UTF-16 with a terminating zero.
     let letters = password.encode_utf16().chain([0]);
     let password: Vec<u8> = letters.flat_map(u16::to_be_bytes).collect();
     let mut input = [whole_blocks(salt), whole_blocks(&password)].concat();

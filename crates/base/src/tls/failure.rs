@@ -15,14 +15,17 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
+/// Wraps the reason in an error that `is_refusal` recognizes.
 pub fn refusal(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, Refusal(reason))
 }
 
+/// Whether TLS itself has failed rather than the network, so that connecting again is unlikely to help.
 pub fn is_refusal(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Refusal>())
 }
 
+/// Explains an error of rustls, and names the configuration key to look at where there is one.
 pub fn text(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(reason) => format!("the certificate of the other side {}", of_certificate(reason)),

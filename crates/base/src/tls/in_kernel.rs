@@ -1,4 +1,8 @@
-//! A TLS session that the kernel takes over after the handshake. It encrypts and decrypts the data, so that files can be sent with `sendfile`.
+//! A TLS session that the kernel takes over after the handshake. It encrypts and decrypts the data, so that files can
+//! be sent with `sendfile`.
+//!
+//! rustls does the handshake and derives the keys. Afterwards the socket is read and written like a plain one. Only
+//! records without application data, which are alerts and key updates, are still handled here.
 
 use crate::locks::Mutex;
 use crate::system::kernel_tls::{Kind, Way};
@@ -23,6 +27,7 @@ const EACH: u64 = 32;
 /// Maximum number of key changes by a client, because each one costs time.
 const MOST_CHANGES: u32 = 1_000;
 
+/// TLS alerts, each as level and description.
 const CLOSE_NOTIFY: [u8; 2] = [1, 0];
 const UNEXPECTED_MESSAGE: [u8; 2] = [2, 10];
 /// A TLS 1.3 message that announces new keys of this side. It does not ask the other side for new keys.
@@ -39,11 +44,13 @@ pub struct InKernel {
 /// The state that is needed for key changes.
 struct Keys {
     connection: KernelConnection<ServerConnectionData>,
+    /// How often the client has changed its keys.
     changes: u32,
 }
 
 impl InKernel {
-    /// Does the handshake. Also returns the client's certificate.
+    /// Does the server's side of the handshake, and gives the keys to the kernel. `choose` picks the configuration by
+    /// the ClientHello. Also returns the client's certificate.
     pub async fn begin(
         socket: TcpStream,
         choose: impl Fn(&Accepted) -> Arc<ServerConfig>,
@@ -58,6 +65,7 @@ impl InKernel {
         let mut leaving = Vec::new();
         loop {
             let agreed = go_on(&mut connection, &mut records.arrived, &mut leaving);
+            // Send even after a failure, so that the client gets the alert.
             let sent = send_all(&socket, &mut leaving).await;
             let agreed = agreed?;
             sent?;
@@ -88,6 +96,7 @@ impl InKernel {
         self.sent.fetch_add(bytes + EACH, Ordering::Relaxed);
     }
 
+    /// Like `Stream::read`. It also handles alerts and key updates, and changes the sending keys when they are due.
     pub fn read(&self, into: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         loop {
             if self.sent.load(Ordering::Relaxed) >= GOOD_FOR {
@@ -113,6 +122,7 @@ impl InKernel {
             Said::Closes => Ok(false),
             Said::NewKeys { asks } => {
                 self.follow()?;
+                // Mark the sending keys as used up, so that `read` replaces them next.
                 if asks {
                     self.sent.store(GOOD_FOR, Ordering::Relaxed);
                 }
@@ -139,7 +149,8 @@ impl InKernel {
         kernel_tls::use_keys(&self.socket, Way::In, version, next.map_err(io::Error::other)?)
     }
 
-    /// Changes the keys of this side after they were used enough. If the socket accepts no data now, this is tried again later.
+    /// Changes the keys of this side after they were used enough. If the socket accepts no data now, this is tried
+    /// again later.
     fn renew(&self) -> io::Result<()> {
         let mut keys = self.keys.lock();
         let version = keys.connection.protocol_version();
@@ -156,6 +167,7 @@ impl InKernel {
         Ok(())
     }
 
+    /// Logs why the connection must be closed instead of changing its keys, and returns the error.
     fn worn_out(&self) -> io::Error {
         let peer = self.socket.peer_addr().map(|peer| peer.to_string()).unwrap_or_default();
         let reason =
@@ -180,6 +192,7 @@ enum Said {
     NewKeys {
         asks: bool,
     },
+    /// An alert with this description, other than a normal close.
     Fails(u8),
     Unexpected,
 }
@@ -231,6 +244,7 @@ fn go_on(
 
 fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, leaving: &mut Vec<u8>) -> io::Result<()> {
     let from = leaving.len();
+    // The attempt with an empty buffer only finds out the size.
     if let Err(EncodeError::InsufficientSize(missing)) = data.encode(&mut []) {
         leaving.resize(from + missing.required_size, 0);
     }
@@ -290,7 +304,9 @@ impl Read for Records<'_> {
 #[derive(Default)]
 struct Bounds {
     head: [u8; 5],
+    /// Number of bytes of `head` that have arrived.
     known: usize,
+    /// Number of bytes of the record's content that are still to come.
     content: usize,
 }
 

@@ -10,6 +10,7 @@ use regex::Regex;
 /// The parsed rules.
 #[derive(Clone)]
 pub struct Rules {
+    /// The rules as configured. They are compared by this text, because compiled patterns cannot be compared.
     text: String,
     rules: Vec<Rule>,
 }
@@ -18,6 +19,7 @@ pub struct Rules {
 enum Rule {
     Default,
     Replace {
+        /// The pattern anchored at both ends, which decides whether the rule applies.
         whole: Regex,
         replacement: Replacement,
         case: Case,
@@ -38,6 +40,7 @@ impl PartialEq for Rules {
 }
 
 impl Rules {
+    /// Parses a comma-separated list of rules. Commas within a pattern or replacement do not separate rules.
     pub fn parse(text: &str) -> Result<Rules, String> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
@@ -73,7 +76,7 @@ impl Rules {
         Ok(Rules { text, rules })
     }
 
-    /// `None` if no rule matches. Such a client is refused.
+    /// The user name for a distinguished name. `None` if no rule matches; such a client is refused.
     pub fn principal(&self, name: &str) -> Option<String> {
         self.rules.iter().find_map(|rule| rule.apply(name))
     }

@@ -1,6 +1,10 @@
-//! TLS: reads the keys and trusted certificates from Kafka's configuration, encrypts connections, and maps client certificates to principals.
+//! TLS: reads the keys and trusted certificates from Kafka's configuration, encrypts connections, and maps client
+//! certificates to principals.
 //!
 //! All connections of a node use the type `Stream`, with or without TLS.
+//!
+//! Begin with `secured`, which turns `Settings` into handshakes, and `stream`. `stores` replaces keys at run time, and
+//! `trust` decides which certificates are accepted. `store` reads the files with the help of `pem`, `jks` and `pkcs12`.
 
 pub mod certificate;
 mod der;

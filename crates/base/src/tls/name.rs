@@ -4,6 +4,7 @@
 use crate::tls::der::{Der, OBJECT_ID, SEQUENCE};
 use std::fmt::Write;
 
+/// Object id 2.5.4.3.
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
 /// Attributes that have a short name in RFC 2253.
@@ -19,7 +20,8 @@ const NAMED: [(&[u8], &str); 9] = [
     (&[0x09, 0x92, 0x26, 0x89, 0x93, 0xf2, 0x2c, 0x64, 1, 25], "DC"),
 ];
 
-/// UTF8String, PrintableString, T61String, IA5String, GeneralString, UniversalString and BMPString. Java reads all of them as UTF-8.
+/// UTF8String, PrintableString, T61String, IA5String, GeneralString, UniversalString and BMPString. Java reads all of
+/// them as UTF-8.
 const TEXTS: [u8; 7] = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1c, 0x1e];
 
 /// Formats a name. `name` is the content of the DER sequence.
@@ -47,6 +49,8 @@ fn attributes(part: &[u8]) -> String {
     written.collect::<Vec<_>>().join("+")
 }
 
+/// Formats `TYPE=value`. Unknown types are written as object ids, and their values, like all that are no text, as `#`
+/// and hexadecimal DER.
 fn write_attribute(attribute: &[u8]) -> Option<String> {
     let mut fields = Der(attribute);
     let id = fields.field(OBJECT_ID)?;
@@ -65,6 +69,7 @@ fn write_attribute(attribute: &[u8]) -> Option<String> {
     })
 }
 
+/// Escapes special characters, and spaces at the beginning and the end.
 fn escaped(value: &str) -> String {
     let inner = value.trim_matches(' ');
     let before = value.len() - value.trim_start_matches(' ').len();
@@ -83,6 +88,7 @@ fn escaped(value: &str) -> String {
 
 /// Formats an object id, such as `1.2.840`.
 fn dotted(id: &[u8]) -> String {
+    // Each number is stored in groups of seven bits. The highest bit of a byte is set if another one follows.
     let (mut numbers, mut number) = (Vec::new(), 0u128);
     for byte in id {
         number = number << 7 | u128::from(byte & 0x7f);
@@ -91,6 +97,7 @@ fn dotted(id: &[u8]) -> String {
         }
     }
     let first = numbers.first().copied().unwrap_or(0);
+    // The first two numbers are stored as one: 40 times the first plus the second.
     let root = (first / 40).min(2);
     let mut text = format!("{root}.{}", first - root * 40);
     for number in numbers.iter().skip(1) {

@@ -9,6 +9,7 @@ pub fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, String> {
         let unended = || "a section of PEM has no end".to_owned();
         let (name, after) = after.split_once("-----").ok_or_else(unended)?;
         let (body, after) = after.split_once("-----END ").ok_or_else(unended)?;
+        // This header marks OpenSSL's traditional encryption, which is not supported.
         if body.contains("Proc-Type:") {
             return Err(
                 "a key is encrypted as openssl did it once; `openssl pkcs8 -topk8` brings it into today's form".into(),

@@ -1,4 +1,7 @@
 //! Reads PKCS#12 files, as keytool and openssl write them.
+//!
+//! A file (RFC 7292) contains parts, which may be encrypted, and an HMAC over all of them. Each part contains bags, and
+//! each bag one private key or one certificate.
 
 use crate::tls::certificate::Certificate;
 use crate::tls::der::{Der, OBJECT_ID, OCTET_STRING, SEQUENCE, SET};
@@ -9,7 +12,9 @@ use ring::{digest, hmac};
 
 /// Tag of explicitly tagged content. The number of the field is added to it.
 const WITHIN: u8 = 0xa0;
+/// Prefix of the object ids for the parts: 1 follows for plain data, 6 for encrypted data.
 const PKCS7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7];
+/// Prefix of the object ids for bags: 1 follows for a key, 2 for an encrypted key, 3 for a certificate.
 const BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1];
 const LOCAL_KEY_ID: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 9, 21];
 /// Attribute with which keytool marks trusted certificates.
@@ -30,6 +35,7 @@ struct Bag {
     trusted: bool,
 }
 
+/// Reads all keys and certificates. `password` protects the file and its parts, and `key_password` the private keys.
 pub fn read(file: &[u8], password: &str, key_password: &str) -> Result<Entries, String> {
     let parts = || {
         let mut file = Der(file).enter(SEQUENCE)?;
@@ -61,6 +67,7 @@ fn data(mut info: Der<'_>) -> Option<&[u8]> {
         .filter(|_| kind.strip_prefix(PKCS7) == Some(&[1]))
 }
 
+/// The bags of one part, decrypted if necessary.
 fn contents(info: Der<'_>, password: &str) -> Result<Vec<u8>, String> {
     if let Some(plain) = data(info) {
         return Ok(plain.to_vec());

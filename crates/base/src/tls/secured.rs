@@ -19,14 +19,18 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fmt, io};
 
-/// Immutable. Changed stores create a new instance, and open connections keep the old one.
+/// Loaded keys and trusted certificates, ready for handshakes. It is immutable: changed stores create a new instance,
+/// and open connections keep the old one.
 pub struct Secured {
     settings: Settings,
+    /// Modification times of the key store and the trust store when they were read.
     changed: [Option<SystemTime>; 2],
     /// The node's own certificate.
     shown: Option<CertificateDer<'static>>,
+    /// Whether a trust store is configured. If not, the system's certificates are trusted.
     trusts_by_store: bool,
-    /// Configurations of the server: the first one for clients that support a fast key exchange, the second one for all others.
+    /// Configurations of the server: the first one for clients that support a fast key exchange, the second one for all
+    /// others.
     server: Option<[Arc<ServerConfig>; 2]>,
     client: Arc<ClientConfig>,
     /// Like `client`, but without a check of the host name.
@@ -115,6 +119,7 @@ impl Secured {
         }
     }
 
+    /// Whether there is a private key, without which no connection can be accepted.
     pub fn serves(&self) -> bool {
         self.server.is_some()
     }
@@ -161,7 +166,8 @@ impl Secured {
         }
     }
 
-    /// Checks with a handshake in memory whether a node with these stores would accept a client with the `other` stores.
+    /// Checks with a handshake in memory whether a node with these stores would accept a client with the `other`
+    /// stores.
     pub fn lets_in(&self, other: &Secured) -> Result<(), String> {
         let Some([server, _]) = &self.server else { return Ok(()) };
         let name = ServerName::try_from("localhost").map_err(|error| error.to_string())?;
@@ -187,6 +193,7 @@ impl Secured {
     pub async fn accept(&self, socket: TcpStream) -> io::Result<(Stream, Option<CertificateDer<'static>>)> {
         let server = self.server.as_ref();
         let [quick, any] = server.ok_or_else(|| io::Error::other("the listener has no key"))?;
+        // Use the configuration without P-384 if the client supports one of the other groups.
         let choose = |greeted: &Accepted| {
             let known = greeted.client_hello().named_groups().unwrap_or_default();
             let mut groups = quick.crypto_provider().kx_groups.iter();
@@ -218,7 +225,8 @@ impl Secured {
         Ok(Stream::Secure(Box::new(session)))
     }
 
-    /// Maps a client certificate to a user name with `ssl.principal.mapping.rules`. Without a certificate, the user is `ANONYMOUS`.
+    /// Maps a client certificate to a user name with `ssl.principal.mapping.rules`. Without a certificate, the user is
+    /// `ANONYMOUS`.
     pub fn principal(&self, shown: Option<CertificateDer<'static>>) -> io::Result<String> {
         let Some(shown) = shown else {
             return Ok("ANONYMOUS".to_owned());
@@ -270,16 +278,20 @@ impl fmt::Debug for Secured {
 /// Security of a connection to another node.
 #[derive(Clone, Debug, Default)]
 pub enum Security {
+    /// Plaintext.
     #[default]
     None,
     Tls(Arc<Secured>),
     /// TLS without a check of the host name, for an address of this machine.
     AtHome(Arc<Secured>),
-    /// TLS is required, but its stores could not be read. Connecting then fails, because it must not fall back to plaintext.
+    /// TLS is required, but its stores could not be read. Connecting then fails, because it must not fall back to
+    /// plaintext.
     Unread,
 }
 
 impl Security {
+    /// The same without the check of the host name. A certificate rarely names the address through which a node reaches
+    /// itself.
     pub fn at_home(&self) -> Security {
         match self {
             Security::Tls(secured) | Security::AtHome(secured) => Security::AtHome(secured.clone()),
@@ -296,7 +308,8 @@ impl Security {
         }
     }
 
-    /// `host` is the name that was used to connect to the server. The certificate must match it.
+    /// Does the client's side of the handshake, if TLS is used. `host` is the name by which the server was reached, and
+    /// its certificate must match it.
     pub async fn begin(&self, socket: TcpStream, host: &str) -> io::Result<Stream> {
         match self {
             Security::None => Ok(Stream::Plain(socket)),

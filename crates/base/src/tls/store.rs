@@ -9,19 +9,23 @@ use std::fs;
 #[derive(Default)]
 pub struct Entries {
     pub keys: Vec<KeyEntry>,
+    /// Certificates without a private key, in DER.
     pub trusted: Vec<Vec<u8>>,
 }
 
 /// A private key with its certificate chain.
 pub struct KeyEntry {
+    /// Decrypted, in PKCS#8.
     pub key: Vec<u8>,
+    /// In DER. The key's own certificate comes first.
     pub chain: Vec<Vec<u8>>,
 }
 
 /// Private key and certificate chain of a node or client.
 pub type Identity = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
 
-/// Private key and certificate of a node; `None` if nothing is set, because a client may not need them. An error names the configuration key.
+/// Private key and certificate of a node; `None` if nothing is set, because a client may not need them. An error names
+/// the configuration key.
 pub fn identity(settings: &Settings) -> Result<Option<Identity>, String> {
     check_identity(settings)?;
     let store = &settings.keystore;
@@ -88,6 +92,7 @@ fn check_identity(settings: &Settings) -> Result<(), String> {
     Err(format!("{key}: {reason}"))
 }
 
+/// The first key in a JKS or PKCS12 file that has a certificate. Further keys are ignored.
 fn stored_identity(store: &Store, location: &str, key_password: Option<&str>) -> Result<Identity, String> {
     let password = store.password.as_deref();
     let key_password = key_password.or(password).unwrap_or("");
@@ -98,7 +103,8 @@ fn stored_identity(store: &Store, location: &str, key_password: Option<&str>) ->
     Ok((PrivateKeyDer::Pkcs8(entry.key.into()), chain))
 }
 
-/// Trusted certificates; `None` if nothing is set.
+/// The certificates of the trust store; `None` if none is configured. The certificates of private keys in it are
+/// trusted, too.
 pub fn trusted(settings: &Settings) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
     let Store {
         kind,

@@ -33,6 +33,7 @@ pub struct Way {
 }
 
 impl Way {
+    /// The security for a new connection. Ask again for each one, because the stores may have been replaced.
     pub fn security(&self) -> Security {
         match self.stores.of(&self.listener) {
             Some(secured) => Security::Tls(secured),
@@ -43,6 +44,7 @@ impl Way {
 }
 
 impl Stores {
+    /// `None` if the listener uses no TLS, or if its stores have not been read.
     pub fn of(&self, listener: &str) -> Option<Arc<Secured>> {
         self.0.load().get(listener).cloned()
     }
@@ -75,6 +77,11 @@ impl Stores {
         refused
     }
 
+    /// The stores that a listener should use from now on: the current ones if nothing has changed, or else newly read
+    /// and checked ones.
+    ///
+    /// On the inter-broker listener, old and new stores must accept each other, because brokers do not all change at
+    /// the same time.
     fn next(&self, wanted: ListenerTls, serves: bool) -> Result<Arc<Secured>, String> {
         let held = self.of(&wanted.listener);
         if let Some(held) = held.as_ref().filter(|held| held.is_current(&wanted.settings)) {
@@ -84,6 +91,8 @@ impl Stores {
         if wanted.opened && !next.serves() {
             return Err("ssl.keystore.location: a listener that speaks TLS needs a key".to_owned());
         }
+        // Before clients are served there is nothing to stay compatible with, so the new stores are compared with
+        // themselves.
         let old = held.as_deref().filter(|_| serves).unwrap_or(&next);
         next.may_follow(old)?;
         if wanted.opened && wanted.among_peers {

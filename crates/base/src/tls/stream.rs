@@ -17,6 +17,7 @@ use tokio::io::Interest;
 /// A connection.
 pub enum Stream {
     Plain(TcpStream),
+    /// TLS in this process, by rustls.
     Secure(Box<Session>),
     /// TLS in the kernel.
     InKernel(Box<InKernel>),
@@ -48,7 +49,7 @@ impl Stream {
         }
     }
 
-    /// Counts bytes that are about to be sent.
+    /// Counts bytes that are about to be sent. With TLS in the kernel, the count decides when the keys are changed.
     pub fn count(&self, bytes: u64) {
         if let Stream::InKernel(session) = self {
             session.count(bytes);
@@ -56,6 +57,7 @@ impl Stream {
     }
 
     /// Reads at most `wanted` bytes of the received data. Returns 0 when the other side has closed the connection.
+    /// Fails with `WouldBlock` if nothing has arrived.
     pub fn read(&self, into: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => read(socket, &mut into.limit(wanted), wanted),
@@ -91,7 +93,8 @@ impl Stream {
         }
     }
 
-    /// Waits until data can be sent, and sends some of it. Returns `false` when everything was sent.
+    /// Waits until data can be sent, sends some of it, and moves both slices past it. Returns `false` when everything
+    /// was sent.
     pub async fn send_some(&self, first: &mut &[u8], second: &mut &[u8]) -> io::Result<bool> {
         loop {
             let write = || self.write(first, second);
@@ -110,7 +113,8 @@ impl Stream {
     }
 }
 
-/// If the socket returns less data than requested, marks it as not readable. This saves another call that would return nothing.
+/// If the socket returns less data than requested, marks it as not readable. This saves another call that would return
+/// nothing.
 fn read(socket: &TcpStream, into: &mut impl BufMut, wanted: usize) -> io::Result<usize> {
     let mut all = None;
     let read = socket.try_io(Interest::READABLE, || {
@@ -196,6 +200,7 @@ impl Session {
                 Err(_) => socket.readable().await?,
             }
         }
+        // Limits the encrypted data that waits for a slow reader.
         connection.set_buffer_limit(Some(2 * PIECE));
         Ok(Session {
             socket,
@@ -221,7 +226,8 @@ impl Session {
         loop {
             match take_decrypted(&mut connection, into, wanted) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                // A missing close message is accepted: requests and answers contain their length, so a cut connection is noticed.
+                // A missing close message is accepted: requests and answers contain their length, so a cut connection
+                // is noticed.
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
@@ -251,6 +257,8 @@ impl Session {
         })
     }
 
+    /// Sends what is left from earlier calls, and then encrypts new data. The result counts bytes that were encrypted,
+    /// even if they are still unsent.
     fn write(&self, first: &[u8], second: &[u8]) -> io::Result<usize> {
         let mut connection = self.lock();
         while connection.wants_write() {
@@ -272,6 +280,7 @@ impl Session {
     }
 }
 
+/// Moves at most `wanted` bytes that rustls has already decrypted to `into`.
 fn take_decrypted(connection: &mut Connection, into: &mut BytesMut, wanted: usize) -> io::Result<usize> {
     let mut taken = 0;
     let mut reader = connection.reader();

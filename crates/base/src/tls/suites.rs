@@ -93,6 +93,7 @@ pub fn allowed(
     if protocols.is_empty() {
         versions = vec![&TLS12, &TLS13];
     }
+    // Each suite belongs to one version, so restricting the suites can rule out a version.
     versions.retain(|version| {
         let mut suites = provider.cipher_suites.iter();
         suites.any(|suite| suite.version().version == version.version)
@@ -104,10 +105,13 @@ pub fn allowed(
     }
 }
 
+/// Java's name of a suite. It differs from that in rustls only in the prefix for TLS 1.3.
 fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
 }
 
+/// Whether the suite is supported here or known to Java. The latter are skipped without an error, so that lists written
+/// for Kafka still work.
 fn is_known(name: &str, provider: &CryptoProvider) -> bool {
     let offered = provider.cipher_suites.iter().any(|suite| name_of(suite) == name);
     let parts = name.strip_prefix("TLS_").or(name.strip_prefix("SSL_"));

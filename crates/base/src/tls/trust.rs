@@ -21,16 +21,18 @@ use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 
 /// The trusted certificates of a listener or client.
 pub struct Trust {
+    /// All certificates of the trust store.
     known: Vec<CertificateDer<'static>>,
     /// The trusted certificates that belong to authorities.
     anchors: Vec<TrustAnchor<'static>>,
     /// Name and public key of each authority.
     authorities: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Subjects of the trusted certificates. A server sends them, so that the client can pick a suitable certificate.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// For servers: whether the certificate must match the host name.
+    /// When a server's certificate is verified: whether it must match the host name.
     pub checks_names: bool,
-    /// For clients: whether they must have a certificate.
+    /// When clients are verified: whether they must have a certificate.
     pub mandatory: bool,
 }
 
@@ -57,6 +59,7 @@ impl Trust {
         }
     }
 
+    /// Checks the other side's certificate `shown`. `others` are the intermediate certificates that came with it.
     fn check(
         &self,
         shown: &CertificateDer<'_>,
@@ -77,6 +80,7 @@ impl Trust {
             let vouches = |der: CertificateDer<'_>| Certificate::read(&der).is_some_and(|read| read.vouches);
             Ok(path.intermediate_certificates().all(|between| vouches(between.der())))
         });
+        // webpki refuses some certificates that Java accepts. Those get a second chance, see the top of this file.
         match checked {
             Ok(true) => Ok(()),
             Ok(false) => Err(CertificateError::InvalidPurpose.into()),
@@ -107,6 +111,7 @@ impl Trust {
         }
     }
 
+    /// `Some` if the certificate was signed with this public key.
     fn signed(&self, shown: &Certificate<'_>, key: &[u8]) -> Option<()> {
         let mut key = Der(key).enter(SEQUENCE)?;
         let (kind, key) = (key.field(SEQUENCE)?, key.field(BIT_STRING)?.strip_prefix(&[0])?);
@@ -120,7 +125,8 @@ impl Trust {
         fitting.any(valid).then_some(())
     }
 
-    /// Checks that the other side has the certificate's private key. In TLS 1.2, the signature algorithm does not determine the type of the key.
+    /// Checks that the other side has the certificate's private key. In TLS 1.2, the signature algorithm does not
+    /// determine the type of the key.
     fn check_signature(
         &self,
         message: &[u8],
