@@ -1,4 +1,5 @@
-//! For a process in a container: detects whether a client is in one of the container's networks, or outside and connected through a mapped port.
+//! For a process in a container: detects whether a client is in one of the container's networks, or outside and
+//! connected through a mapped port.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -25,6 +26,8 @@ impl Container {
         for route in routes.lines().skip(1) {
             let columns: Vec<&str> = route.split_whitespace().collect();
             let number = |column: usize| u32::from_str_radix(columns.get(column)?, 16).ok();
+            // The columns are destination, gateway and mask. A route without a gateway is a network of the container
+            // itself.
             match (number(1), number(2), number(7)) {
                 (Some(network), Some(0), Some(mask)) => container.networks.push((network, mask)),
                 (Some(_), Some(gateway), _) => container.gateways.push(gateway),
@@ -34,6 +37,8 @@ impl Container {
         Some(container)
     }
 
+    /// Whether the client connects from outside the container's networks. A gateway counts as outside, because
+    /// connections through a mapped port can come from its address. IPv6 clients count as inside.
     pub fn is_outside(&self, client: IpAddr) -> bool {
         let IpAddr::V4(client) = client.to_canonical() else {
             return false;

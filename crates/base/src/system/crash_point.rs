@@ -37,14 +37,18 @@ mod counting {
 
     static AT: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var("OTTLA_CRASH_AT").ok()?.parse().ok());
     static TORN: LazyLock<bool> = LazyLock::new(|| std::env::var_os("OTTLA_CRASH_TORN").is_some());
+    /// Number of crash points that this process has passed.
     static REACHED: Mutex<u64> = Mutex::new(0);
 
+    /// A crash point before a change that cannot be half done, such as a rename.
     #[inline(always)]
     pub fn reached() {
         // The closure writes nothing, so the call cannot fail.
         let _ = reached_before_writing(|| Ok(()));
     }
 
+    /// A crash point before a write. `write_half` does the torn write, and is called only if the process is about to
+    /// die.
     #[inline(always)]
     pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if cfg!(debug_assertions)

@@ -1,6 +1,7 @@
 //! Memory of this process. The C library keeps freed memory for later use.
 
-/// Memory that the process uses in bytes, without mapped files. `None` if the system does not provide it, or in a simulation with many nodes.
+/// Memory that the process uses in bytes, without mapped files. `None` if the system does not provide it, or in a
+/// simulation with many nodes.
 pub fn held_memory() -> Option<usize> {
     if cfg!(feature = "simulation") {
         return None;
@@ -14,7 +15,7 @@ pub fn held_memory() -> Option<usize> {
 /// Returns freed memory to the system. Threads that allocate memory may have to wait for some milliseconds.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub fn give_back_memory() {
-    // SAFETY: it takes no pointer, and no memory that is in use.
+    // SAFETY: the call takes no pointer and releases only memory that is not in use.
     unsafe { libc::malloc_trim(0) };
 }
 

@@ -1,5 +1,7 @@
 //! TLS in the kernel (kTLS). The kernel gets the session's keys, encrypts everything that is written to the socket,
 //! including file contents, and decrypts what it receives.
+//!
+//! This file only has the system calls. `tls/in_kernel.rs` does the handshake and decides when to make them.
 
 use crate::system::{may_take_long, portable_io};
 use rustls::{ConnectionTrafficSecrets, ProtocolVersion};
@@ -17,6 +19,7 @@ use portable as platform;
 pub enum Kind {
     Alert = 21,
     Handshake = 22,
+    /// Any other type. Unlike the two above, 0 is not a number from the TLS protocol.
     Other = 0,
 }
 
@@ -44,10 +47,13 @@ static ABLE: LazyLock<Option<Able>> = LazyLock::new(|| {
     tried.ok()
 });
 
+/// Whether the kernel can take over sessions, with every version and cipher that may be negotiated.
 pub fn is_available() -> bool {
     !portable_io() && ABLE.is_some()
 }
 
+/// Whether the kernel can change the keys of a session. If not, a connection must be closed when they are due for a
+/// change.
 pub fn renews() -> bool {
     ABLE.is_some_and(|able| able.renews)
 }
@@ -85,6 +91,7 @@ mod linux {
                 setsockopt(&socket, TcpTlsTx, &info)?;
                 setsockopt(&socket, TcpTlsRx, &info)?;
                 if version == ProtocolVersion::TLSv1_3 {
+                    // Setting the keys a second time shows whether the kernel supports key updates.
                     able.renews &= setsockopt(&socket, TcpTlsTx, &info).is_ok();
                 }
             }
@@ -114,7 +121,7 @@ mod linux {
         Ok(())
     }
 
-    /// Returns `None` if the key is too short. `iv` has 12 bytes, as in rustls.
+    /// The keys in the kernel's format. Returns `None` if the key is too short. `iv` has 12 bytes, as in rustls.
     fn describe(version: ProtocolVersion, cipher: Cipher, number: u64, key: &[u8], iv: &[u8]) -> Option<TlsCryptoInfo> {
         let info = |cipher_type| libc::tls_crypto_info {
             version: version.into(),
@@ -185,6 +192,7 @@ mod linux {
     }
 }
 
+/// Stand-ins for systems without kTLS. `try_all` fails, so the others are never needed.
 #[cfg(not(all(target_os = "linux", not(feature = "simulation"))))]
 mod portable {
     use super::*;

@@ -3,6 +3,9 @@
 //! All other modules use these functions instead of the system's own (`tests/doors.rs` checks this). With the feature
 //! `simulation`, the same names belong to a simulated machine. Whole clusters then run on one thread, in virtual time
 //! and reproducible by a seed.
+//!
+//! Begin with `real.rs`, which has the functions that most code uses. `crash_point`, `pauses` and `rules` are hooks
+//! through which tests inject faults.
 
 mod container;
 pub mod crash_point;
@@ -57,6 +60,7 @@ use std::time::Duration;
 pub enum Next {
     /// Continue after this time, or when it is woken.
     After(Duration),
+    /// Sleep until `Worker::wake` is called. The step must tolerate being run without that, too.
     WhenWoken,
     Ends,
 }

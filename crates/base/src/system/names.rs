@@ -12,5 +12,6 @@ pub fn look_up_without_modules() {
     unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
 }
 
+/// Does nothing, because only a statically linked glibc has this problem.
 #[cfg(not(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static")))]
 pub fn look_up_without_modules() {}

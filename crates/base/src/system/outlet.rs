@@ -1,4 +1,7 @@
 //! Writes lines from a separate thread, so that callers do not have to wait for a slow reader.
+//!
+//! If a pipe or terminal is not read, a direct write would block, and a thread that logs would stop serving clients. So
+//! lines wait in a bounded queue. When it is full, lines are dropped, and a notice with their number takes their place.
 
 use crate::locks::Mutex;
 use crate::system::Instant;
@@ -23,17 +26,20 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub struct Outlet {
     /// Name of the writing thread.
     name: &'static str,
+    /// Returns the file descriptor to write to.
     to: fn() -> BorrowedFd<'static>,
     queue: Mutex<Queue>,
 }
 
 struct Queue {
     entries: VecDeque<Entry>,
+    /// Memory that the lines take, including `PER_LINE` for each. It is limited by `ROOM`.
     size: usize,
     /// How many bytes each cause has in the queue. Causes without lines are left out.
     held: BTreeMap<u64, usize>,
     /// Receivers of these channels are notified of each written line. The channels are closed when the queue is empty.
     waiting: Vec<Sender<()>>,
+    /// The writing thread. It is started with the first line.
     writer: Option<Thread>,
 }
 
@@ -76,6 +82,7 @@ impl Queue {
         }
     }
 
+    /// Drops the latest line of this cause to make room, and counts it as lost.
     fn lose_last_of(&mut self, cause: u64) {
         let is_its = |entry: &Entry| matches!(entry, Entry::Line(_, of) if *of == cause);
         let Some(last) = self.entries.iter().rposition(is_its) else {
@@ -144,7 +151,8 @@ impl Outlet {
         Outlet { name, to, queue }
     }
 
-    /// Adds a line to the queue.
+    /// Adds a line, which must include its line break, to the queue. `cause` identifies the client that has caused it,
+    /// or is 0.
     pub fn leave(&'static self, line: Vec<u8>, cause: u64) {
         if cfg!(feature = "simulation") {
             // In a simulation, write at once. The test writes its own output between the lines.
@@ -176,7 +184,8 @@ impl Outlet {
         Some(writing.ok()?.thread().clone())
     }
 
-    /// Writes the queue. If a write fails because the disk is full or the reader has gone, the rest is tried again with the next line.
+    /// Writes the queue. If a write fails because the disk is full or the reader has gone, the rest is tried again with
+    /// the next line.
     fn write_all(&self) {
         while let Some(line) = self.next() {
             if let Some(rest) = self.write(line) {

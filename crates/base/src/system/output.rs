@@ -12,6 +12,7 @@ static OUTPUT: Outlet = Outlet::new("standard-output", rustix::stdio::stdout);
 /// Maximum time for which an ending process waits for a slow reader.
 const LAST_WORDS: Duration = Duration::from_secs(5);
 
+/// Writes a line and waits for the reader. Unlike `println!`, it does not panic if the reader has gone.
 pub fn say(line: impl Display) {
     let _ = writeln!(io::stdout(), "{line}");
 }

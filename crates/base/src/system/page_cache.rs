@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::io;
 
-/// Like `read_at`, but returns fewer bytes if only the beginning is cached, and `WouldBlock` if nothing is cached or the system cannot tell.
+/// Like `read_at`, but returns fewer bytes if only the beginning is cached, and `WouldBlock` if nothing is cached or
+/// the system cannot tell.
 #[cfg(target_os = "linux")]
 pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     use rustix::io::{Errno, ReadWriteFlags};
@@ -47,6 +48,7 @@ fn in_memory(file: &File, position: u64, length: usize) -> usize {
     use std::os::fd::AsRawFd;
     const MOST_PAGES: usize = 256;
     let page = rustix::param::page_size();
+    // A mapping must begin at a page boundary.
     let before = (position % page as u64) as usize;
     let pages = (before + length).div_ceil(page).min(MOST_PAGES);
     let mut states = [0; MOST_PAGES];
@@ -61,6 +63,7 @@ fn in_memory(file: &File, position: u64, length: usize) -> usize {
         libc::mincore(shown, pages * page, states.as_mut_ptr());
         libc::munmap(shown, pages * page);
     }
+    // `mincore` sets the lowest bit for each page that is in memory.
     let found = states[..pages].iter().take_while(|state| **state & 1 == 1).count();
     (found * page).saturating_sub(before).min(length)
 }

@@ -8,7 +8,9 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+/// `None` switches the pauses off.
 static SEED: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var("OTTLA_PAUSES").ok()?.parse().ok());
+/// Numbers the threads, so that each gets its own random sequence.
 static THREADS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
@@ -20,6 +22,7 @@ const RARITY: u64 = 1_000;
 /// Maximum length of a pause in microseconds.
 const LONGEST_US: u64 = 20_000;
 
+/// Called before each lock is taken.
 #[inline(always)]
 pub fn maybe_pause() {
     if cfg!(debug_assertions)

@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 static ASKED_FOR: LazyLock<bool> = LazyLock::new(|| std::env::var_os("OTTLA_PORTABLE_IO").is_some());
 
-/// Whether to use the portable versions: on other systems, in a simulation, and in a debug build if `OTTLA_PORTABLE_IO` is set.
+/// Whether to use the portable versions: on other systems, in a simulation, and in a debug build if `OTTLA_PORTABLE_IO`
+/// is set.
 #[inline(always)]
 pub fn portable_io() -> bool {
     cfg!(any(feature = "simulation", not(target_os = "linux"))) || cfg!(debug_assertions) && *ASKED_FOR

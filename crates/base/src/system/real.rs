@@ -81,6 +81,7 @@ pub fn worked() -> (Duration, usize) {
     (worked.sum(), threads)
 }
 
+/// Fills the buffer with random bytes from the operating system. They are good enough for secrets.
 pub fn fill_by_chance(bytes: &mut [u8]) -> io::Result<()> {
     getrandom::fill(bytes).map_err(|error| io::Error::other(error.to_string()))
 }
@@ -113,11 +114,12 @@ pub fn side_by_side(threads: usize, act: impl Fn() + Sync) {
     });
 }
 
-/// Number of threads for large requests. It is small, because it also limits the memory that such requests use at the same time.
+/// Number of threads for large requests. It is small, because it also limits the memory that such requests use at the
+/// same time.
 const ASIDE: usize = 2;
 
-/// Runs a large request on separate threads, so that other clients are served meanwhile. `None` if the work panicked. The work is cancelled when the
-/// caller stops waiting.
+/// Runs a large request on separate threads, so that other clients are served meanwhile. `None` if the work panicked.
+/// The work is cancelled when the caller stops waiting.
 pub async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Option<T> {
     static RUNTIME: OnceLock<Option<Runtime>> = OnceLock::new();
     let start = || {
@@ -125,6 +127,7 @@ pub async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'st
         threads.worker_threads(ASIDE).thread_name("large-requests").enable_all();
         threads.build().ok()
     };
+    // If the extra threads cannot be started, do the work here.
     let Some(runtime) = RUNTIME.get_or_init(start) else {
         return Some(work.await);
     };
@@ -133,13 +136,14 @@ pub async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'st
     tasks.join_next().await?.ok()
 }
 
-/// A thread that repeats a step.
+/// A thread that repeats a step. Dropping this handle does not stop it; only `Next::Ends` does.
 pub struct Worker {
     thread: Thread,
     ended: watch::Receiver<bool>,
 }
 
 impl Worker {
+    /// Starts a thread with this name. The first step runs at once.
     pub fn start(name: &str, step: impl FnMut() -> Next + Send + 'static) -> io::Result<Worker> {
         let (end, ended) = watch::channel(false);
         let work = move || {
@@ -159,6 +163,7 @@ impl Worker {
         Ok(Worker { thread, ended })
     }
 
+    /// Ends the wait before the next step. If a step is running, another one follows immediately.
     pub fn wake(&self) {
         self.thread.unpark();
     }
@@ -170,7 +175,8 @@ impl Worker {
     }
 }
 
-/// Binds a listening socket. This happens before any connection is accepted, so that the start fails if the port is taken.
+/// Binds a listening socket. This happens before any connection is accepted, so that the start fails if the port is
+/// taken. SO_REUSEADDR lets a restarted node use its port while old connections are still in TIME_WAIT.
 pub fn bind(address: SocketAddr, options: SocketOptions) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
@@ -223,7 +229,8 @@ pub fn memory_of_all_sockets() -> usize {
     memory_for_sockets(&read("/proc/sys/net/ipv4/tcp_mem"), &read("/proc/meminfo"))
 }
 
-/// Containers cannot read the kernel's limit. By default, it is this part of the machine's memory.
+/// Takes the first number of `tcp_mem`, in pages. Containers cannot read that file, so there its usual default is
+/// assumed: 3/64 of the machine's memory.
 fn memory_for_sockets(limits: &str, memory: &str) -> usize {
     let number = |words: &str, place| words.split_whitespace().nth(place)?.parse::<usize>().ok();
     let pages = number(limits, 0).map(|pages| pages * rustix::param::page_size());

@@ -6,7 +6,8 @@
 pub enum Rule {
     /// A record is committed only when all in-sync replicas have it.
     WaitForReplicas,
-    /// A restarted broker may have lost records. It counts as in sync only after it has shown that it has all of them (KIP-903).
+    /// A restarted broker may have lost records. It counts as in sync only after it has shown that it has all of them
+    /// (KIP-903).
     CheckBrokerEpochs,
     /// Consumers do not see uncommitted records.
     HideUncommitted,
@@ -32,12 +33,14 @@ pub enum Rule {
     CopyCompacted,
 }
 
+/// Whether a rule applies. Outside of tests this is a constant, so the compiler removes the code for the other case.
 #[cfg(not(any(feature = "simulation", feature = "schedules")))]
 #[inline(always)]
 pub const fn holds(_: Rule) -> bool {
     true
 }
 
+/// Whether a rule applies: all do, except the one whose name is in `OTTLA_WITHOUT`.
 #[cfg(any(feature = "simulation", feature = "schedules"))]
 pub fn holds(rule: Rule) -> bool {
     static BROKEN: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();

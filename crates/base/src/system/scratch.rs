@@ -13,7 +13,8 @@ const PREFIX: &str = "ottla-memory-";
 /// Number of attempts to find an unused name.
 const ATTEMPTS: usize = 100;
 
-/// The directory. It is removed on drop. If the process was killed, the next process that needs such a directory removes it.
+/// The directory. It is removed on drop. If the process was killed, the next process that needs such a directory
+/// removes it.
 pub struct Scratch {
     path: PathBuf,
     /// The open directory. Its lock shows other processes that the directory is in use.
@@ -21,6 +22,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    /// Creates the directory, and removes those that killed processes have left. Fails if no tmpfs is usable.
     pub fn make() -> io::Result<Scratch> {
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let mut places: Vec<&str> = PLACES
@@ -42,6 +44,7 @@ impl Scratch {
         Err(refused)
     }
 
+    /// Between creating and locking the directory, another process may sweep it away. Then another name is tried.
     fn make_in(place: &Path) -> io::Result<Scratch> {
         let mut swept = io::Error::from(io::ErrorKind::NotFound);
         for _ in 0..ATTEMPTS {
@@ -90,6 +93,7 @@ fn take(path: &Path) -> io::Result<File> {
     let how = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let folder = File::from(open(path, how, Mode::empty())?);
     flock(&folder, FlockOperation::NonBlockingLockExclusive)?;
+    // The directory may have been removed between opening and locking it.
     if fs::symlink_metadata(path)?.ino() == folder.metadata()?.ino() {
         Ok(folder)
     } else {

@@ -14,10 +14,12 @@ impl Chance {
         self.0
     }
 
+    /// A number below `end`, which must not be zero.
     pub fn below(&mut self, end: u64) -> u64 {
         self.draw() % end
     }
 
+    /// A random index into a slice of this length; 0 if it is empty.
     pub fn index(&mut self, length: usize) -> usize {
         self.below(length.max(1) as u64) as usize
     }

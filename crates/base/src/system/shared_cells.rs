@@ -1,11 +1,13 @@
-//! Numbers in a memory-mapped file. Writing one is as fast as writing to memory, and the value survives if the process is killed.
+//! Numbers in a memory-mapped file. Writing one is as fast as writing to memory, and the value survives if the process
+//! is killed.
 
 use std::fs::File;
 use std::io;
 use std::ops::Deref;
 use std::sync::atomic::AtomicI64;
 
-/// A part of a file as an array of numbers. If another program truncates the file, the next access crashes this process.
+/// A part of a file as an array of numbers. If another program truncates the file, the next access crashes this
+/// process.
 pub struct SharedCells {
     first: *const AtomicI64,
     count: usize,

@@ -50,7 +50,8 @@ pub fn finish(most: Duration) {
     ERRORS.finish(most);
 }
 
-/// Writes panic messages to the log from now on. The panicking thread waits until its message is written, because the process may end right after it.
+/// Writes panic messages to the log from now on. The panicking thread waits until its message is written, because the
+/// process may end right after it.
 pub fn tell_panics() {
     std::panic::set_hook(Box::new(|panic: &PanicHookInfo<'_>| {
         let thread = thread::current();

@@ -26,9 +26,11 @@ pub fn stop_signal() -> Result<impl Future<Output = u8>, String> {
     })
 }
 
-/// Treats the end of standard input like SIGTERM. Standard input ends when the parent process dies, whatever the reason.
+/// Treats the end of standard input like SIGTERM. Standard input ends when the parent process dies, whatever the
+/// reason.
 pub fn stop_when_input_ends() -> std::io::Result<()> {
     let listen = || match std::io::stdin().read(&mut [0; 64]) {
+        // The input itself is ignored.
         Ok(1..) => Next::After(Duration::ZERO),
         _ => {
             let own = rustix::process::getpid();

@@ -5,6 +5,7 @@ use crate::system::seeded::SplitMix;
 
 static STATE: Mutex<SplitMix> = Mutex::new(SplitMix(0));
 
+/// Restarts the sequence. A simulation calls this before anything else draws a number.
 pub fn begin(seed: u64) {
     *STATE.lock() = SplitMix(seed);
 }
@@ -19,6 +20,7 @@ pub fn below(end: u64) -> u64 {
     next() % end
 }
 
+/// True with a probability of 1 in `times`.
 pub fn once_in(times: u64) -> bool {
     below(times) == 0
 }

@@ -32,11 +32,13 @@ static DISKS: Mutex<Disks> = Mutex::new(Disks {
 /// The inode number. Linux never reuses one in the memory file system that simulations use.
 type Inode = u64;
 
+/// What is safely on the disks of all hosts.
 struct Disks {
     /// Content of each file when it was last flushed.
     files: BTreeMap<Inode, Vec<u8>>,
     /// Names in each folder when it was last flushed.
     folders: BTreeMap<Inode, Names>,
+    /// Hosts on which every write fails.
     full: BTreeSet<HostId>,
     /// How often the power of each host has failed.
     losses: BTreeMap<HostId, u64>,
@@ -62,6 +64,8 @@ pub fn reached() {
     let _ = reached_before_writing(|| Ok(()));
 }
 
+/// Called before a write. If the process dies here, half of the data is written in one of two cases. Fails if the disk
+/// is full.
 pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let Some(life) = hosts::current() else { return Ok(()) };
     let fatal = life.fatal_change.load(Ordering::Relaxed);
@@ -82,9 +86,11 @@ pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io
     }
 }
 
+/// Remembers the current content of a file, or the names in a directory, as safe from a power failure.
 pub fn sync_data(file: &File) -> io::Result<()> {
     let about = file.metadata()?;
-    // Open the file again, because it may be open only for writing. This link works even if the file was renamed or removed.
+    // Open the file again, because it may be open only for writing. This link works even if the file was renamed or
+    // removed.
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     if about.is_dir() {
         let names = names_in(Path::new(&path))?;
@@ -190,7 +196,9 @@ pub fn lose_power(host: HostId, folder: &Path) -> io::Result<()> {
 
 /// Fate of unflushed changes.
 struct Loss {
+    /// For files and directories that were created, renamed or removed.
     names: Fate,
+    /// For the content and the length of files.
     pages: Fate,
 }
 
@@ -219,9 +227,11 @@ impl Loss {
         Ok(survivors)
     }
 
-    /// Each name that was created, renamed or removed since the last flush is either in its current or in its flushed state.
+    /// Each name that was created, renamed or removed since the last flush is either in its current or in its flushed
+    /// state.
     fn names(&self, now: &Names, flushed: &Names) -> Names {
         let mut left = flushed.clone();
+        // A rename is atomic: if the new name survives, the old one is gone.
         let old_name = |inode| flushed.iter().find(|(_, entry)| entry.inode == inode);
         for (name, entry) in now {
             if flushed.get(name) == Some(entry) || !self.names.survives() {

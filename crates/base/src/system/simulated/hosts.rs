@@ -13,6 +13,7 @@ use tokio::task::{AbortHandle, yield_now};
 /// Number of a host. It is also the last part of its IP address.
 pub type HostId = u8;
 
+/// The latest process of each host.
 static HOSTS: Mutex<BTreeMap<HostId, Arc<Life>>> = Mutex::new(BTreeMap::new());
 
 thread_local! {
@@ -34,6 +35,7 @@ pub struct Life {
 #[derive(Default)]
 struct State {
     dead: bool,
+    /// Whether the process is suspended.
     stopped: bool,
     /// Tasks to poll when the host continues.
     sleeping: Vec<Waker>,
@@ -61,6 +63,7 @@ pub fn current() -> Option<Arc<Life>> {
     CURRENT.with_borrow(Clone::clone)
 }
 
+/// The number of the host whose task is running; 0 for the test itself.
 pub fn current_host() -> HostId {
     current().map_or(0, |life| life.host)
 }
@@ -80,6 +83,7 @@ impl Life {
         handle
     }
 
+    /// Wraps a task, so that it runs as part of this process and only while the process is alive and not suspended.
     pub fn own<T>(self: &Arc<Life>, task: impl Future<Output = T> + Send + 'static) -> Owned<T> {
         self.tasks.fetch_add(1, Ordering::Relaxed);
         Owned {
@@ -88,6 +92,7 @@ impl Life {
         }
     }
 
+    /// Registers a task to be aborted when the process dies.
     pub fn keep(&self, task: AbortHandle) {
         let mut state = self.state.lock();
         if state.dead {

@@ -106,6 +106,7 @@ pub fn date() -> i64 {
     FIRST_DAY + passed + skew
 }
 
+/// Changes with each simulated power failure, as the real id does with each boot.
 pub fn mount_id(_folder: &Path) -> Option<String> {
     Some(disk::losses(own().host).to_string())
 }
@@ -142,6 +143,7 @@ pub async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'st
     Some(work.await)
 }
 
+/// A task that repeats a step, in place of the thread that a real `Worker` has.
 pub struct Worker {
     woken: Arc<Notify>,
     ended: watch::Receiver<bool>,

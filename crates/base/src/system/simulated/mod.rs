@@ -1,4 +1,5 @@
-//! A simulated machine: many hosts on one thread, in virtual time. All randomness comes from a seed, so each seed gives one reproducible run.
+//! A simulated machine: many hosts on one thread, in virtual time. All randomness comes from a seed, so each seed gives
+//! one reproducible run.
 //!
 //! tokio's paused clock jumps to the next time at which a timer is due. `hosts.rs` manages the tasks of each host,
 //! and can end, suspend or resume them. `net.rs` carries bytes between hosts, possibly late or never. Each host has a

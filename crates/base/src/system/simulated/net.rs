@@ -1,6 +1,7 @@
 //! A simulated network. Bytes can arrive late, and links between hosts can be cut, in one direction or both.
 //!
-//! As with TCP, a connection does not lose or reorder data. What is sent through a cut link arrives when the link works again.
+//! As with TCP, a connection does not lose or reorder data. What is sent through a cut link arrives when the link works
+//! again.
 
 use crate::locks::Mutex;
 use crate::system::simulated::chance;
@@ -53,6 +54,7 @@ pub fn cut(from: HostId, to: HostId) {
     NET.lock().cut.insert((from, to));
 }
 
+/// Restores all cut links. Data that was held up is then delivered.
 pub fn mend_all() {
     NET.lock().cut.clear();
     MENDED.notify_waiters();
@@ -71,6 +73,7 @@ async fn passage(from: HostId, to: HostId) {
 
 /// Delay of the next bytes. It is mostly zero.
 fn delay() -> Duration {
+    // In 1 of 64 cases up to 200 ms, and in 7 of 64 up to 5 ms.
     Duration::from_millis(match chance::below(64) {
         0 => chance::below(200),
         1..8 => chance::below(5),
@@ -88,6 +91,7 @@ struct Pipe {
 
 #[derive(Default)]
 struct Flow {
+    /// Data that was sent and has not arrived yet, with the time at which it is due.
     under_way: VecDeque<(Instant, Bytes)>,
     arrived: BytesMut,
     /// Number of bytes in `under_way` and `arrived`.
@@ -137,6 +141,7 @@ async fn carry(pipe: Arc<Pipe>, from: HostId, to: HostId) {
     waiting.into_iter().flatten().for_each(Waker::wake);
 }
 
+/// One end of a simulated connection, with the methods of tokio's `TcpStream` that the program uses.
 pub struct TcpStream {
     /// Local and remote address. Boxed, so that types that contain a connection are not larger than with real sockets.
     addresses: Box<[SocketAddr; 2]>,
@@ -267,6 +272,7 @@ struct Door {
     knocked: Notify,
 }
 
+/// A simulated listening socket. Dropping it frees its address.
 pub struct TcpListener {
     address: SocketAddr,
     door: Arc<Door>,
@@ -303,6 +309,8 @@ impl Drop for TcpListener {
     }
 }
 
+/// `host` must be an IP address, because there is no name service. While the link is cut in either direction, the call
+/// waits.
 pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     let ip: IpAddr = host.parse().map_err(io::Error::other)?;
     let (from, to) = (current_host(), host_at(ip));
@@ -316,6 +324,7 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
         (door, SocketAddr::new(address_of(from), net.next_port))
     };
     let door = door.ok_or(io::ErrorKind::ConnectionRefused)?;
+    // These tasks belong to the network and not to a host, so data in flight still arrives after its sender has died.
     let (there, back) = (Arc::new(Pipe::default()), Arc::new(Pipe::default()));
     tokio::spawn(carry(there.clone(), from, to));
     tokio::spawn(carry(back.clone(), to, from));

@@ -15,6 +15,7 @@ pub enum Fate {
 }
 
 impl Fate {
+    /// Picks a fate at random. The mixed case is the most frequent one.
     pub fn any() -> Fate {
         match chance::below(6) {
             0 => Fate::All,
@@ -31,7 +32,8 @@ impl Fate {
         }
     }
 
-    /// Content of a file after a power failure: each page is either the current one or the one that was last flushed. A lost new page reads as zeros.
+    /// Content of a file after a power failure: each page is either the current one or the one that was last flushed. A
+    /// lost new page reads as zeros.
     pub fn mix(self, now: Vec<u8>, flushed: Vec<u8>) -> Vec<u8> {
         if now == flushed {
             return now;
