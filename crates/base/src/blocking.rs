@@ -1,4 +1,5 @@
-//! Handles steps that are usually quick but may take long, for example because a disk is slow or a batch decompresses to gigabytes.
+//! Handles steps that are usually quick but may take long, for example because a disk is slow or a batch decompresses
+//! to gigabytes.
 
 pub use crate::system::may_take_long;
 

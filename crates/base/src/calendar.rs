@@ -2,6 +2,7 @@
 
 use crate::types::Timestamp;
 
+/// Milliseconds in a day. Timestamps ignore leap seconds, so all days are equally long.
 const DAY_MS: i64 = 86_400_000;
 
 /// A day of the calendar. Months and days are counted from 1.
@@ -14,11 +15,15 @@ pub struct Date {
 
 impl Date {
     /// The date of a day counted from 1970. Years are counted from March here, so that the leap day comes last.
+    /// An era is 400 years or 146,097 days, after which the calendar repeats. 719,468 is the number of days from March
+    /// 1 of the year 0 to January 1, 1970.
     pub fn of_day(days: i64) -> Date {
         let shifted = days + 719_468;
         let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+        // Take out the leap days: one every 4 years, none every 100, and one again every 400.
         let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
         let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+        // From March on, every five months have 153 days.
         let from_march = (5 * day_of_year + 2) / 153;
         let day = day_of_year - (153 * from_march + 2) / 5 + 1;
         let month = if from_march < 10 {

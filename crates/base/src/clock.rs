@@ -17,9 +17,11 @@ pub trait Clock: Send + Sync {
     /// Milliseconds since 1970.
     fn now(&self) -> Timestamp;
 
+    /// Time that never goes backwards. Use it for timeouts, deadlines and all other durations.
     fn uptime(&self) -> Uptime;
 }
 
+/// The clock of a node, which all its parts share.
 pub type SharedClock = Arc<dyn Clock>;
 
 /// Converts milliseconds from a configuration or request to a duration. Negative values become zero.
@@ -27,7 +29,8 @@ pub fn milliseconds(count: impl Into<i64>) -> Duration {
     Duration::from_millis(u64::try_from(count.into()).unwrap_or(0))
 }
 
-/// Milliseconds for which this process has been running. The uptime stands still while the process is suspended, and for `GRACE` after that.
+/// Milliseconds for which this process has been running. The uptime stands still while the process is suspended, and
+/// for `GRACE` after that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uptime(pub i64);
 
@@ -57,7 +60,9 @@ impl Sub for Uptime {
 /// A jump of the wall clock. Its methods correct timestamps that were taken before the jump. Later ones do not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockStep {
+    /// Size of the jump: positive if the clock was set forward, negative if it was set back.
     pub by_ms: i64,
+    /// The wall clock after the jump.
     pub now: Timestamp,
 }
 
@@ -104,10 +109,14 @@ impl WallWatch {
 const TICK: i64 = 2_000;
 /// If the clock was not read for this time, the process or its machine was suspended.
 const SUSPENDED: i64 = 2_500;
-/// Time that members and brokers get after a suspension to send a heartbeat before their sessions end. They send one every five seconds or sooner.
+/// Time that members and brokers get after a suspension to send a heartbeat before their sessions end. They send one
+/// every five seconds or sooner.
 const GRACE: i64 = 5_000;
 
 /// The clock of the operating system.
+///
+/// A long gap between two readings means that the process was suspended. The gap is left out of the uptime, because
+/// otherwise all sessions would expire at once when the process continues.
 pub struct SystemClock {
     began: Instant,
     /// Time of the last reading, in milliseconds since the start.
@@ -116,6 +125,7 @@ pub struct SystemClock {
     lost: AtomicI64,
     /// The uptime at the latest suspension. The uptime never falls below this value.
     least: AtomicI64,
+    /// Held while a suspension is subtracted, so that two threads do not subtract the same one.
     waking: Mutex<()>,
 }
 
@@ -149,10 +159,12 @@ impl SystemClock {
         Duration::from_millis(rest.unsigned_abs())
     }
 
+    /// Milliseconds since the start, including suspensions.
     fn passed(&self) -> i64 {
         self.began.elapsed().as_millis() as i64
     }
 
+    /// Records a reading at `passed` milliseconds since the start, and converts it to an uptime.
     fn uptime_at(&self, passed: i64) -> Uptime {
         let looked = self.looked.load(Ordering::Acquire);
         if passed - looked > SUSPENDED {
@@ -164,8 +176,10 @@ impl SystemClock {
         Uptime(counted.max(self.least.load(Ordering::Acquire)))
     }
 
-    /// Removes the time of a suspension from the uptime. The first thread that reads the clock after a suspension does this.
+    /// Removes the time of a suspension from the uptime. The first thread that reads the clock after a suspension does
+    /// this.
     fn wake(&self, passed: i64) {
+        // Check again under the lock, because another thread may have handled this suspension meanwhile.
         let _waking = self.waking.lock();
         let looked = self.looked.load(Ordering::Acquire);
         if passed - looked <= SUSPENDED {
@@ -176,7 +190,8 @@ impl SystemClock {
             self.least.load(Ordering::Acquire),
         );
         let before = counted.max(least);
-        // Even if the process is suspended again and again, the uptime advances for at least half of the time that it runs.
+        // Even if the process is suspended again and again, the uptime advances for at least half of the time that it
+        // runs.
         let grace = (before - least).min(GRACE).max(least - counted);
         self.least.store(before, Ordering::Release);
         self.lost.store(passed + grace - before, Ordering::Release);
@@ -209,12 +224,13 @@ impl ManualClock {
         }
     }
 
+    /// Lets time pass on both the wall clock and the uptime.
     pub fn advance(&self, milliseconds: i64) {
         self.now.fetch_add(milliseconds, Ordering::SeqCst);
         self.uptime.fetch_add(milliseconds, Ordering::SeqCst);
     }
 
-    /// Sets the wall clock.
+    /// Makes the wall clock jump. The uptime stays the same.
     pub fn set(&self, now: Timestamp) {
         self.now.store(now, Ordering::SeqCst);
     }

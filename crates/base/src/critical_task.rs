@@ -32,7 +32,8 @@ pub async fn run<T>(task: impl Future<Output = T>) -> Result<T, BrokeOff> {
     .await
 }
 
-/// Runs a task that the node depends on. If the task panics, the process ends.
+/// Runs a task that the node depends on. If the task panics, the process ends with status 1. `what` names the task in
+/// the log.
 pub async fn watch(what: &'static str, task: impl Future<Output = ()>) {
     if let Err(broken) = run(task).await {
         error!("{what}: {broken}, and the node ends");

@@ -1,4 +1,6 @@
 //! Kafka's error codes, with the message that a response contains if the handler sets none.
+//!
+//! The numbers are part of the protocol. The table is at the end of this file.
 
 /// Declares the codes, one in each line: name, number and message.
 macro_rules! error_codes {
@@ -23,10 +25,12 @@ macro_rules! error_codes {
 }
 
 impl ErrorCode {
+    /// The number that is sent in responses.
     pub fn code(self) -> i16 {
         self as i16
     }
 
+    /// Unknown numbers become `UnknownServerError`, as in Kafka's clients.
     pub fn from_code(code: i16) -> ErrorCode {
         let found = Self::ALL.iter().find(|error| error.code() == code);
         found.copied().unwrap_or(ErrorCode::UnknownServerError)

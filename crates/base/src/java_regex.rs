@@ -1,4 +1,7 @@
 //! Java's regular expressions, for the rules that map principals to user names.
+//!
+//! Patterns run on the crate `regex`, with Java's meaning for the character classes and for replacements. Patterns that
+//! need more, such as look-around or backreferences, are refused.
 
 use regex::{Captures, Regex};
 
@@ -36,6 +39,7 @@ pub struct Replacement {
     pieces: Vec<Piece>,
 }
 
+/// A part of a replacement: literal text, or the number of the capture group to insert.
 #[derive(Clone)]
 enum Piece {
     Text(String),
@@ -43,6 +47,7 @@ enum Piece {
 }
 
 impl Replacement {
+    /// Fails if the pattern is invalid, or if the replacement refers to a group that the pattern lacks.
     pub fn new(pattern: &str, replacement: &str) -> Result<Replacement, String> {
         let pattern = read(pattern)?;
         let pieces = pieces(replacement, &pattern)?;
@@ -60,7 +65,8 @@ impl Replacement {
         self.replaced(name, usize::MAX)
     }
 
-    /// As in Java, an empty match directly after another match counts, so `.*` matches twice.
+    /// Replaces up to `most` matches. As in Java, an empty match directly after another match counts, so `.*` matches
+    /// twice.
     fn replaced(&self, name: &str, most: usize) -> String {
         let (mut replaced, mut copied, mut from, mut count) = (String::new(), 0, 0, 0);
         while let Some(found) = (from <= name.len() && count < most)
@@ -72,6 +78,7 @@ impl Replacement {
             self.pieces.iter().for_each(|piece| piece.write(&found, &mut replaced));
             copied = whole.end();
             let next = name[copied..].chars().next().map_or(1, char::len_utf8);
+            // After an empty match, move on by one character, or the search would never end.
             from = if whole.is_empty() { copied + next } else { copied };
             count += 1;
         }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Maximum depth of nested values.
+/// Maximum depth of nested values. The parser is recursive, so deeper input could overflow the stack.
 const DEEPEST: usize = 100;
 
 /// A JSON value.
@@ -14,6 +14,7 @@ pub enum Json {
     Number(String),
     Text(String),
     List(Vec<Json>),
+    /// The fields in their original order. A name may occur more than once.
     Object(Vec<(String, Json)>),
 }
 
@@ -44,6 +45,7 @@ impl Json {
         Json::Object(fields.collect())
     }
 
+    /// The first field with this name. `None` if there is none, or if this is no object.
     pub fn field_mut(&mut self, name: &str) -> Option<&mut Json> {
         let Json::Object(fields) = self else { return None };
         let found = fields.iter_mut().find(|(known, _)| known == name);
@@ -72,6 +74,7 @@ impl Json {
         Ok(found.map(|(_, value)| value))
     }
 
+    /// Like `find`, but a missing field is an error.
     pub fn field(&self, name: &str) -> Result<&Json, String> {
         self.find(name)?
             .ok_or_else(|| format!("No such field exists: `{name}`"))
@@ -101,6 +104,7 @@ impl Json {
     }
 }
 
+/// A recursive descent parser. Its methods return `None` for invalid JSON.
 struct Reader<'a> {
     rest: &'a str,
 }
@@ -134,6 +138,7 @@ impl<'a> Reader<'a> {
         self.rest.chars().next()
     }
 
+    /// Consumes the next character after any white space, if it is this one.
     fn take(&mut self, letter: char) -> bool {
         let taken = self.peek() == Some(letter);
         if taken {
@@ -198,6 +203,7 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// Reads the rest of an escape after its backslash.
 fn escaped(letters: &mut std::str::Chars<'_>) -> Option<char> {
     Some(match letters.next()? {
         'n' => '\n',

@@ -1,4 +1,12 @@
 //! The basis of all other crates: types, configuration keys, record batches, TLS, and access to the operating system.
+//!
+//! Nothing here knows about partitions, groups or the cluster. Good places to begin:
+//! - `types` and `error_code` have the vocabulary of the whole program.
+//! - `record` reads, validates and builds record batches.
+//! - `config` has every configuration key of Kafka.
+//! - `machine` is the interface between a coordinator's decisions and its log.
+//! - `tls`, `identity` (OAuth) and `kerberos` secure connections and logins.
+//! - `system`, `clock` and `locks` are used instead of the standard library and tokio, so that tests can simulate them.
 #![cfg_attr(feature = "schedules", allow(dead_code))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]

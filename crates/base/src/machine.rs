@@ -1,9 +1,13 @@
-//! A state machine without I/O for one partition of an internal topic. It takes commands, and returns records and replies.
+//! A state machine without I/O for one partition of an internal topic. It takes commands, and returns records and
+//! replies.
 //!
 //! State that survives a restart changes only in `apply`. That function gets each record when it is added to a batch,
 //! and all records of the log at the start. Other state, such as an incomplete join or the time of a heartbeat, may
 //! change with a command. If a batch cannot be appended, the machine is discarded and loaded again. No reply that
 //! depends on the batch has been sent by then.
+//!
+//! The group coordinator and the transaction coordinator implement `Machine`. The room `coordinator` runs them: it
+//! appends the records, sends the replies once the records are committed, and keeps the timers.
 
 use crate::clock::Uptime;
 use crate::types::ProducerId;
@@ -22,13 +26,18 @@ impl Ticket {
 
 /// A coordinator's state machine.
 pub trait Machine: Sized + Send + 'static {
+    /// A request to the coordinator, already decoded.
     type Command: Send;
     type Reply: Send;
+    /// A change of state, as it is stored in the internal topic.
     type Record: Send;
+    /// Names a timeout, such as the session of one member. Equal values are the same timer.
     type Timer: Clone + Ord + Send;
     /// Input of a machine besides its own state: time, metadata and configuration.
     type World;
 
+    /// Handles a command. The reply for `ticket` may also come with a later decision, as for a JoinGroup that waits for
+    /// other members.
     fn decide(&mut self, world: &Self::World, ticket: Ticket, command: Self::Command) -> Decision<Self>;
 
     /// Whether a command is useless if nothing can be written. Such a command is then refused at once. Any other
@@ -40,6 +49,8 @@ pub trait Machine: Sized + Send + 'static {
     /// A timer has expired. It may be out of date, and then has no effect.
     fn expire(&mut self, world: &Self::World, timer: Self::Timer) -> Decision<Self>;
 
+    /// Changes the state by one record. It is called for new records and for those in the log, and cannot refuse
+    /// either.
     fn apply(&mut self, record: &Self::Record);
 
     /// Applies a record of a transaction that is still open. Only the group coordinator has such records.
@@ -56,9 +67,11 @@ pub trait Machine: Sized + Send + 'static {
 
 /// How a machine's records are encoded.
 pub trait Written: Sized {
-    /// Writes the key, followed by the value. Returns the end of the key, and whether there is a value. A record without a value is a tombstone.
+    /// Writes the key, followed by the value. Returns the end of the key, and whether there is a value. A record
+    /// without a value is a tombstone.
     fn write(&self, writer: &mut Writer) -> (usize, bool);
 
+    /// Returns the key and the value as separate buffers. The value is `None` for a tombstone.
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), TooLong> {
         let mut writer = Writer::with_capacity(128);
         let (key_end, has_value) = self.write(&mut writer);
@@ -78,10 +91,12 @@ pub type Errand<M> = Box<dyn FnOnce() -> <M as Machine>::Command + Send>;
 pub struct Decision<M: Machine> {
     /// Records to append and to apply. They must be in one batch, which may also contain records of other commands.
     pub records: Vec<M::Record>,
-    /// Replies by the command that they belong to. They may be sent once all records that were applied so far are committed.
+    /// Replies by the command that they belong to. They may be sent once all records that were applied so far are
+    /// committed.
     pub replies: Vec<(Ticket, M::Reply)>,
     /// Timers to set. A new time replaces an earlier one for the same timer, and `None` stops the timer.
     pub timers: Vec<(M::Timer, Option<Uptime>)>,
+    /// Work to run in the background, so that other commands need not wait for it.
     pub errands: Vec<Errand<M>>,
 }
 
@@ -97,6 +112,7 @@ impl<M: Machine> Default for Decision<M> {
 }
 
 impl<M: Machine> Decision<M> {
+    /// A decision without any effect. The following methods add to it.
     pub fn none() -> Decision<M> {
         Decision::default()
     }
@@ -128,6 +144,7 @@ impl<M: Machine> Decision<M> {
         self
     }
 
+    /// Appends another decision. Its records come later, and its timers override those of this one.
     pub fn and(mut self, other: Decision<M>) -> Decision<M> {
         self.records.extend(other.records);
         self.replies.extend(other.replies);

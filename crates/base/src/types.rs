@@ -1,4 +1,6 @@
 //! Basic types that all modules use.
+//!
+//! They are aliases of the integers in Kafka's protocol, so that fields of messages need no conversion.
 
 use base64::Engine;
 use base64::alphabet::STANDARD;
@@ -14,12 +16,18 @@ pub type Offset = i64;
 pub type LeaderEpoch = i32;
 /// Milliseconds since 1970, as Kafka writes them.
 pub type Timestamp = i64;
+/// The `node.id` of a broker or controller. Both share one range of ids. In the protocol, -1 means no node.
 pub type NodeId = i32;
+/// Index of a partition within its topic, from 0.
 pub type PartitionId = i32;
+/// Identifies an idempotent or transactional producer. It is assigned by InitProducerId.
 pub type ProducerId = i64;
+/// Increases for a producer id to fence older instances of the producer.
 pub type ProducerEpoch = i16;
 
+/// Stands for a missing timestamp in batches and responses.
 pub const NO_TIMESTAMP: Timestamp = -1;
+/// The producer id in batches of producers that are not idempotent.
 pub const NO_PRODUCER_ID: ProducerId = -1;
 
 /// Reads a field of fixed width from an entry of fixed size.

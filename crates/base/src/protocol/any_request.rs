@@ -1,4 +1,5 @@
-//! Requests to other nodes and their responses as trait objects. So the code that sends them is compiled only once, not for each type of message.
+//! Requests to other nodes and their responses as trait objects. So the code that sends them is compiled only once, not
+//! for each type of message.
 
 use crate::protocol::header;
 use crate::protocol::header::Prefix;
@@ -9,10 +10,13 @@ use ottla_schema::writer::Writer;
 
 /// A request of any type.
 pub trait AnyRequest: Send + Sync {
+    /// The API key.
     fn key(&self) -> i16;
     /// First and last version that this node supports.
     fn versions(&self) -> (i16, i16);
+    /// First version with compact encodings and tagged fields (KIP-482).
     fn first_flexible(&self) -> i16;
+    /// Writes the body, without the request header.
     fn write(&self, writer: &mut Writer, version: i16);
 }
 
@@ -36,6 +40,7 @@ impl<Q: Message> AnyRequest for Q {
 
 /// A response of any type. Only its correlation id has been read.
 pub struct AnyAnswer {
+    /// Key and version of the request. The response does not repeat them, but cannot be decoded without them.
     asked: Prefix,
     rest: Reader,
 }
@@ -48,6 +53,7 @@ impl AnyAnswer {
         Ok(is_ours.then_some(AnyAnswer { asked, rest }))
     }
 
+    /// Decodes the rest of the header and the body. `A` must be the response type of the request that was sent.
     pub fn read<A: Message>(mut self) -> Result<A, DecodeError> {
         let version = self.asked.version;
         if version >= A::FIRST_FLEXIBLE && self.asked.key != header::API_VERSIONS {

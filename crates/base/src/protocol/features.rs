@@ -1,6 +1,9 @@
 //! The features that this node supports, for ApiVersions and for its registration.
 //!
 //! A feature is listed only once its coordinator is implemented.
+//!
+//! Features (KIP-584) are versioned capabilities of a cluster. Each node announces the range of levels that it
+//! supports, and the controller finalizes one level for the whole cluster. Level 0 means that a feature is off.
 
 use crate::config::BrokerConfig;
 
@@ -27,7 +30,7 @@ pub struct Feature {
 #[derive(Clone, Debug)]
 pub struct Features(Vec<Feature>);
 
-/// The stable levels of `metadata.version` that this release supports.
+/// The stable levels of `metadata.version` that this release supports: from 3.3-IV3 to 4.3-IV0.
 pub const METADATA_VERSION: Feature = Feature {
     name: names::METADATA_VERSION,
     lowest: 7,
@@ -37,6 +40,7 @@ pub const METADATA_VERSION: Feature = Feature {
 pub const UNSTABLE_METADATA_VERSION: i16 = 31;
 
 impl Features {
+    /// With `unstable.feature.versions.enable`, the unreleased level of `metadata.version` is included.
     pub fn new(config: &BrokerConfig) -> Features {
         let highest = if config.unstable_feature_versions() {
             UNSTABLE_METADATA_VERSION
@@ -104,6 +108,7 @@ impl Features {
         })
     }
 
+    /// The finalized features that are switched on and that this node does not have at all, sorted by name.
     fn missing<'a>(&self, finalized: impl Iterator<Item = (&'a str, i16)>) -> impl Iterator<Item = (&'a str, i16)> {
         let known = |(name, level): &(&str, i16)| *level <= 0 || self.0.iter().any(|known| known.name == *name);
         let mut missing: Vec<_> = finalized.filter(|feature| !known(feature)).collect();

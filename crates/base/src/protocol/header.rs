@@ -1,4 +1,7 @@
 //! The headers of requests and responses.
+//!
+//! A request begins with API key, API version, correlation id and client id. A response begins with only the
+//! correlation id. In flexible versions (KIP-482), tagged fields follow in both.
 
 use crate::protocol::any_request::AnyRequest;
 use bytes::Bytes;
@@ -16,10 +19,12 @@ pub const API_VERSIONS: i16 = 18;
 pub struct Prefix {
     pub key: i16,
     pub version: i16,
+    /// Chosen by the client and repeated in the response.
     pub correlation_id: i32,
 }
 
 impl Prefix {
+    /// `frame` starts after the length field. Returns `None` if it has fewer than 8 bytes.
     pub fn read(frame: &[u8]) -> Option<Prefix> {
         let (prefix, _) = frame.split_first_chunk::<8>()?;
         let [k0, k1, v0, v1, c0, c1, c2, c3] = *prefix;
@@ -42,7 +47,8 @@ pub fn client_id(reader: &mut Reader, flexible: bool) -> Result<Option<CompactSt
 }
 
 /// Begins a response. The header of an ApiVersions response never has tagged fields, because a client must be able to
-/// read it before it knows the broker's versions.
+/// read it before it knows the broker's versions. `room` is the expected size of the body, and is only used to reserve
+/// memory.
 pub fn answer(prefix: Prefix, flexible: bool, room: usize) -> Writer {
     let mut writer = Writer::frame(room + 8);
     writer.i32(prefix.correlation_id);

@@ -1,4 +1,6 @@
 //! Headers, features and principals of Kafka's protocol. The messages themselves are in the crate `ottla_schema`.
+//!
+//! Begin with `header`, which every request and response passes through.
 
 pub mod any_request;
 pub mod features;

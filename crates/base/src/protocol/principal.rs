@@ -1,4 +1,7 @@
 //! The principal of a client, in the form in which brokers send it to controllers (KIP-590).
+//!
+//! A broker forwards some requests, such as CreateTopics, in an Envelope. The controller only sees the broker's
+//! connection, so the Envelope also says which client has sent the request.
 
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -31,6 +34,7 @@ impl Principal {
         }
     }
 
+    /// Encodes the principal for an Envelope request, so that the controller can authorize the original client.
     pub fn encode(&self) -> Result<Bytes, TooLong> {
         let mut writer = Writer::with_capacity(32);
         writer.i16(VERSION);

@@ -1,5 +1,6 @@
 //! Kafka's internal topics.
 
+/// Whether a coordinator keeps its state in this topic.
 pub fn is_internal(topic: &str) -> bool {
     matches!(
         topic,
