@@ -21,7 +21,8 @@ pub enum Coordinated<'a> {
 }
 
 impl Client {
-    /// Sends a request to the coordinator, and retries while the coordinator moves or loads. `error` finds the error code in an answer.
+    /// Sends a request to the coordinator, and retries while the coordinator moves or loads. `error` finds the error
+    /// code in an answer. `last` is the highest version to use.
     pub async fn ask_coordinator<Q: Message, A: Message>(
         &mut self,
         last: i16,
@@ -67,6 +68,7 @@ impl Client {
             Coordinated::Group(id) => (id, 0),
             Coordinated::Transactions(id) => (id, 1),
         };
+        // From version 4 on, the key is in a list (KIP-699). Both forms are filled in, so that any version works.
         let request = FindCoordinatorRequest {
             key: key.into(),
             key_type,
@@ -91,6 +93,7 @@ impl Client {
         };
         let mut groups = BTreeMap::new();
         let brokers = self.brokers("findAllBrokers").await;
+        // Each broker only lists the groups that it coordinates.
         for (broker, _) in brokers.map_err(|_| Failure::general("Failed to find brokers to send ListGroups"))? {
             let listed: ListGroupsResponse = self.ask("listGroups", To::Node(broker), &request).await?;
             Failure::check(listed.error_code, None)?;
@@ -101,7 +104,8 @@ impl Client {
     }
 }
 
-/// Temporary errors, after which a retry may succeed.
+/// Whether a request to a coordinator may succeed later, possibly on another broker: the coordinator has moved, is
+/// loading or unreachable, or is still ending an earlier transaction.
 pub fn is_moving(error: ErrorCode) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator,

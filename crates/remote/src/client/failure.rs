@@ -7,6 +7,7 @@ use std::fmt;
 /// An error code with its message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
+    /// `ErrorCode::None` for a failure that the protocol has no code for.
     pub code: ErrorCode,
     message: String,
 }

@@ -9,14 +9,17 @@ use ottla_schema::api_versions_response::ApiVersion;
 use std::io;
 use std::time::Duration;
 
-/// After an error the connection must not be used again.
+/// A client's connection after login and ApiVersions. After an error it must not be used again.
 pub struct Link {
     pub connection: Connection,
+    /// The broker's ApiVersions response.
     serves: Vec<ApiVersion>,
+    /// Maximum time without data after a request.
     patience: Duration,
 }
 
 impl Link {
+    /// Connects, logs in if that is configured, and asks for the supported versions.
     pub async fn open(address: &Address, settings: &Settings) -> io::Result<Link> {
         let security = if settings.home.as_ref() == Some(address) {
             &settings.security.at_home()
@@ -55,6 +58,7 @@ impl Link {
         Some(answer.and_then(|answer| answer.read().map_err(io::Error::other)))
     }
 
+    /// Like `ask`, but uses no version above `last`, and leaves the response undecoded.
     pub async fn ask_up_to(&mut self, last: i16, request: &dyn AnyRequest) -> Option<io::Result<AnyAnswer>> {
         let version = self.common(request.key(), (request.versions().0, last))?;
         Some(self.connection.ask(request, version, self.patience).await)

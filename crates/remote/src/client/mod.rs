@@ -1,4 +1,7 @@
 //! A Kafka client for the command-line tools. It finds the brokers, and uses request versions that both sides support.
+//!
+//! Begin with `Client::ask`, which sends any request and retries it. `coordinators`, `partitions` and `offsets` add
+//! calls that several tools need. `producer` and `consumer` are built on top of `Client`.
 
 pub mod consumer;
 pub mod coordinators;
@@ -38,24 +41,28 @@ pub const BACKOFF: Duration = Duration::from_millis(50);
 /// The node that a request is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum To {
-    /// Any known node.
+    /// Any node whose address is known, without first looking for the active controller.
     Known,
     /// Any broker. If the client talks to controllers, the active controller.
     Anyone,
+    /// The node with this id. Its address is looked up if necessary.
     Node(NodeId),
 }
 
-/// A client with its connections.
+/// A client of one cluster. It sends one request at a time, and keeps one connection to each address that has answered.
 pub struct Client {
     settings: Settings,
     /// Known nodes of the cluster: brokers, or controllers if the client talks to controllers.
     brokers: Vec<(NodeId, Address)>,
+    /// From the last DescribeCluster response. Only used if the client talks to controllers.
     active_controller: Option<NodeId>,
+    /// The address that was set with `know`.
     known: Option<(NodeId, Address)>,
     open: Vec<(Address, Link)>,
 }
 
 impl Client {
+    /// Connects to nothing until the first request.
     pub fn new(settings: Settings) -> Client {
         Client {
             settings,
@@ -109,6 +116,8 @@ impl Client {
         read::<Q, A>(self.exchange(last, call, to, request).await?)
     }
 
+    /// Tries each address for `to` in turn, again and again, until one answers. Returns `None` if that node does not
+    /// support the request.
     async fn exchange(
         &mut self,
         last: i16,
@@ -125,7 +134,8 @@ impl Client {
                     Err(error) if tls::is_refusal(&error) => {
                         return Err(Failure::general(&format!("SSL handshake failed: {error}")));
                     }
-                    // Do not retry. Another login with the same credentials would also fail, and would look like password guessing.
+                    // Do not retry. Another login with the same credentials would also fail, and would look like
+                    // password guessing.
                     Err(error) if self.settings.login.is_some() && error.kind() == io::ErrorKind::PermissionDenied => {
                         return Err(Failure::new(ErrorCode::SaslAuthenticationFailed, error.to_string()));
                     }
@@ -144,7 +154,8 @@ impl Client {
         }
     }
 
-    /// Sends a request to a leader or coordinator, without retrying. If that broker is gone, another one takes over, and the caller has to find it.
+    /// Sends a request to a leader or coordinator, without retrying. If that broker is gone, another one takes over,
+    /// and the caller has to find it.
     pub async fn ask_leader<Q: Message, A: Message>(
         &mut self,
         last: i16,
@@ -163,6 +174,7 @@ impl Client {
     }
 
     /// Returns the metadata of these topics, or of all topics.
+    /// With `create`, the broker may create missing topics. The brokers' addresses are remembered.
     pub async fn metadata(
         &mut self,
         call: &str,
@@ -189,6 +201,7 @@ impl Client {
             self.cluster(false).await?;
             return Ok(self.brokers.clone());
         }
+        // An empty list of topics returns only the brokers. The future is boxed because `metadata` can lead back here.
         Box::pin(self.metadata(call, Some(Vec::new()), false)).await?;
         Ok(self.brokers.clone())
     }
@@ -196,6 +209,7 @@ impl Client {
     /// Describes the cluster. Brokers return brokers, controllers return controllers.
     pub async fn cluster(&mut self, include_fenced_brokers: bool) -> Result<DescribeClusterResponse, Failure> {
         let request = DescribeClusterRequest {
+            // 1 asks for brokers, 2 for controllers (KIP-919).
             endpoint_type: if self.settings.controllers { 2 } else { 1 },
             include_fenced_brokers,
             ..DescribeClusterRequest::default()
@@ -247,6 +261,7 @@ impl Client {
         Ok(served.api_keys)
     }
 
+    /// The addresses to try, in order. Empty if the node is not in the cluster's metadata.
     async fn addresses(&mut self, to: To, call: &str) -> Result<Vec<Address>, Failure> {
         let id = match to {
             To::Node(id) => id,
@@ -277,7 +292,8 @@ impl Client {
         }
     }
 
-    /// All known addresses, beginning with the node that answered last. Learned addresses are included, because all configured nodes may be gone.
+    /// All known addresses, beginning with those that have an open connection. Learned addresses are included, because
+    /// all configured nodes may be gone.
     fn all_addresses(&self) -> Vec<Address> {
         let given = &self.settings.bootstrap;
         let told = self.brokers.iter().map(|(_, address)| address);
@@ -317,7 +333,7 @@ impl Client {
     }
 }
 
-/// Casts an answer to the type that belongs to the request `Q`.
+/// Decodes the response to a request of type `Q`. `None` becomes the failure for an unsupported request.
 fn read<Q: Message, A: Message>(answer: Option<AnyAnswer>) -> Result<A, Failure> {
     let answer = answer.ok_or_else(Failure::unsupported::<Q>)?;
     let unreadable = |error| Failure::general(&format!("The answer of a broker cannot be read: {error}"));

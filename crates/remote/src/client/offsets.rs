@@ -17,10 +17,16 @@ const NAMED: i16 = 9;
 
 /// A committed offset.
 pub struct Committed {
+    /// Offset of the next record that the group will read.
     pub offset: i64,
+    /// `None` if the consumer did not include it in its commit.
     pub leader_epoch: Option<i32>,
 }
 
+/// All committed offsets of a group. Offsets in open transactions are not waited for.
+///
+/// From version 8 on, OffsetFetch has a list of groups instead of a single one. Both forms are filled in and read, so
+/// that any version works.
 pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
     let request = OffsetFetchRequest {
         group_id: group.into(),
@@ -74,6 +80,7 @@ pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<Topi
 }
 
 /// Commits offsets for a group without members.
+/// The coordinator refuses this while the group has members. The error names all refused partitions.
 pub async fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
     let topics = by_topic(offsets).into_iter().map(|(name, partitions)| {
         let partitions = partitions

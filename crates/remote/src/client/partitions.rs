@@ -104,6 +104,8 @@ impl Client {
         }
     }
 
+    /// One attempt of `offsets`. Partitions whose leader is missing, unreachable or has changed are not added to
+    /// `found`.
     async fn offsets_once(
         &mut self,
         wanted: &BTreeMap<&TopicPartition, i64>,

@@ -3,7 +3,7 @@
 use ottla_base::config::Properties;
 use std::time::Duration;
 
-/// The properties of a client.
+/// The properties of a client. In all methods, `usual` is the default for a key that is not set.
 pub struct ClientProperties<'a>(pub &'a Properties);
 
 impl ClientProperties<'_> {

@@ -15,7 +15,9 @@ pub struct Settings {
     pub controllers: bool,
     /// An address of this machine. The certificate of the broker there need not match the host name.
     pub home: Option<Address>,
+    /// TLS or plaintext.
     pub security: Security,
+    /// `None` if the security protocol does not use SASL.
     pub login: Option<Login>,
     pub client_id: String,
     /// Maximum time for a call, including all attempts (`default.api.timeout.ms`).

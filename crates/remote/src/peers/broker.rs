@@ -25,7 +25,9 @@ impl RemoteBroker {
         RemoteBroker { id, client_id, open }
     }
 
-    /// Sends a request. `version` returns the version for the cluster's metadata.version, because brokers do not negotiate it.
+    /// Sends a request. `version` returns the version for the cluster's metadata.version, because brokers do not
+    /// negotiate it. There is only one attempt. The address is looked up in `image` each time, so a broker that has
+    /// moved is found again.
     pub async fn ask<Q: Message, A: Message>(
         &mut self,
         image: &Image,
@@ -63,6 +65,7 @@ impl RemoteBroker {
         Ok(answer)
     }
 
+    /// The broker's address on the inter-broker listener. `None` if it is not registered or lacks that listener.
     fn address(&self, image: &Image, config: &BrokerConfig) -> Option<Address> {
         let endpoint = image.broker(self.id)?.endpoint(&config.inter_broker_listener)?;
         Some(Address {

@@ -1,4 +1,7 @@
 //! A connection from this node to another one. The responses arrive in the order of the requests.
+//!
+//! Each request and response is a frame: a 4-byte length, then the header and the body. This module does not retry and
+//! does not choose versions.
 
 use bytes::{Buf, Bytes, BytesMut};
 use compact_str::CompactString;
@@ -27,18 +30,20 @@ const SMALL_ANSWER: usize = 4096;
 /// Version of ApiVersions that all supported nodes understand.
 const API_VERSIONS: i16 = 3;
 
-/// After an error the connection must not be used again, because a response may still be in flight.
+/// A connection on which this process sends requests. After an error it must not be used again, because a response may
+/// still be in flight.
 pub struct Connection {
     stream: Stream,
     /// Received bytes that are not processed yet. Small answers usually arrive in one piece.
     arrived: BytesMut,
     client_id: CompactString,
     next_correlation: i32,
-    /// When the login expires (KIP-368).
+    /// When the connection should be replaced because its login is about to expire (KIP-368). `None` if it never does.
     until: Option<Instant>,
 }
 
 impl Connection {
+    /// Connects and does the TLS handshake, together within `patience`. A SASL login is up to the caller.
     pub async fn open(
         address: &Address,
         security: &Security,
@@ -81,7 +86,8 @@ impl Connection {
         self.call(&request, API_VERSIONS, patience).await
     }
 
-    /// Sends a request and waits for its response. `patience` limits the time without any data, so a large response may take longer.
+    /// Sends a request and waits for its response. `patience` limits the time without any data, so a large response may
+    /// take longer.
     pub async fn call<Q: Message, A: Message>(
         &mut self,
         request: &Q,
@@ -97,13 +103,15 @@ impl Connection {
         self.next_answer(sent, patience).await
     }
 
-    /// Sends a request without waiting for earlier responses. `receive` returns the responses in the order of the requests.
+    /// Sends a request without waiting for earlier responses. `receive` returns the responses in the order of the
+    /// requests. The result must be passed to `receive`.
     pub async fn send(&mut self, request: &dyn AnyRequest, version: i16, patience: Duration) -> io::Result<Prefix> {
         let prefix = Prefix {
             key: request.key(),
             version,
             correlation_id: self.next_correlation,
         };
+        // The mask keeps the id from becoming negative when it wraps around.
         self.next_correlation = self.next_correlation.wrapping_add(1) & i32::MAX;
         let request = header::request(prefix, Some(&self.client_id), request).map_err(invalid)?;
         let length = u32::try_from(request.len()).map_err(invalid)?;
@@ -124,6 +132,8 @@ impl Connection {
         answer.ok_or_else(|| invalid("an answer to another request"))
     }
 
+    /// Reads one frame, and returns it without its length. It is safe to cancel, because partial data stays in
+    /// `arrived`.
     async fn next_frame(&mut self, patience: Duration) -> io::Result<Bytes> {
         let whole = loop {
             if let Some(size) = self.arrived.first_chunk::<4>() {

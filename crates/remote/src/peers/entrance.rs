@@ -1,4 +1,7 @@
 //! Security of connections to other nodes: TLS, SASL, both or neither.
+//!
+//! A node connects to a listener of another node with its own settings for the listener of that name. So the same key
+//! store and the same `sasl.jaas.config` serve both for accepting connections and for opening them.
 
 use crate::peers::connection::Connection;
 use crate::peers::login::{Keys, Login};
@@ -12,12 +15,14 @@ use std::time::Duration;
 /// How to connect to nodes on a certain listener.
 #[derive(Clone, Debug)]
 pub struct Entrance {
+    /// Supplies the listener's current TLS stores.
     way: Way,
     /// The login, or why the configured login is invalid.
     login: Result<Option<Login>, String>,
 }
 
 impl Entrance {
+    /// For the inter-broker listener, with `sasl.mechanism.inter.broker.protocol`.
     pub fn to_brokers(config: &BrokerConfig) -> Entrance {
         let mechanism = config.values().text("sasl.mechanism.inter.broker.protocol");
         Entrance {
@@ -26,6 +31,7 @@ impl Entrance {
         }
     }
 
+    /// For the first controller listener, with `sasl.mechanism.controller.protocol`.
     pub fn to_controllers(config: &BrokerConfig) -> Entrance {
         let listener = config.controller_listener_names().first();
         let mechanism = config.values().text("sasl.mechanism.controller.protocol");
@@ -43,6 +49,8 @@ impl Entrance {
         }
     }
 
+    /// Opens a connection and logs in. `patience` applies to each step. A refused login has the kind
+    /// `PermissionDenied`.
     pub async fn open(&self, address: &Address, client_id: &str, patience: Duration) -> io::Result<Connection> {
         let mut connection = Connection::open(address, &self.way.security(), client_id, patience).await?;
         let denied = |reason: &String| io::Error::new(io::ErrorKind::PermissionDenied, reason.as_str());

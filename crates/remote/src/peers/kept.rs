@@ -1,4 +1,6 @@
 //! Keeps a connection open between requests.
+//!
+//! There is no pool: each user has one connection, and sends one request at a time.
 
 use crate::peers::connection::Connection;
 use ottla_base::config::voters::Address;

@@ -1,4 +1,7 @@
 //! How this node, or a client, authenticates to another node with SASL.
+//!
+//! SaslHandshake names the mechanism. SaslAuthenticate requests then carry its messages until the mechanism is done.
+//! The messages themselves come from the room `auth`.
 
 use crate::peers::connection::Connection;
 use ottla_base::config::listener::SecurityProtocol;
@@ -32,7 +35,9 @@ use tokio::time::timeout;
 #[cfg(feature = "gssapi")]
 static ASKING: Semaphore = Semaphore::const_new(8);
 
+/// Version of SaslHandshake. From version 1 on, the exchange is wrapped in SaslAuthenticate requests (KIP-152).
 const HANDSHAKE: i16 = 1;
+/// Version of SaslAuthenticate. Its response includes the lifetime of the session.
 const AUTHENTICATE: i16 = 2;
 
 /// Credentials that this node uses. `Debug` does not print them.
@@ -144,6 +149,7 @@ impl Login {
         not(feature = "gssapi"),
         expect(unused_variables, reason = "only tickets are for a host")
     )]
+    /// Prepares the mechanism's side of one exchange: a fresh nonce, a current token, or a Kerberos ticket for `host`.
     async fn client(&self, host: &str, patience: Duration) -> io::Result<Client> {
         Ok(match self {
             Login::Plain { user, password } => Client::Plain {
@@ -172,6 +178,7 @@ impl Login {
                 let begun = async {
                     let turn = ASKING.acquire().await.map_err(io::Error::other)?;
                     let begin = move || {
+                        // The thread keeps the permit, because it goes on even if the caller has timed out.
                         let _turn = turn;
                         Initiator::begin(&credentials, &service, &host)
                     };
@@ -203,6 +210,7 @@ impl Login {
     }
 
     /// Authenticates on a connection to this host.
+    /// A refusal has the kind `PermissionDenied`, by which callers tell it from a network error.
     pub async fn prove(&self, connection: &mut Connection, host: &str, patience: Duration) -> io::Result<()> {
         // Do this first, because the other side only waits for a limited time once the exchange has begun.
         let mut client = self.client(host, patience).await?;

@@ -1,4 +1,7 @@
 //! The records of one partition from a fetch response.
+//!
+//! With `read_committed`, the broker sends the records of aborted transactions, too, together with a list of those
+//! transactions. It is up to the consumer to skip them (KIP-98).
 
 use crate::client::failure::Failure;
 use bytes::Bytes;
@@ -16,6 +19,7 @@ const LARGEST_BATCH: usize = 256 << 20;
 pub struct Arrived<'a> {
     pub topic: &'a str,
     pub partition: i32,
+    /// Epoch of the leader that appended the record's batch.
     pub leader_epoch: LeaderEpoch,
     /// Whether the timestamp was set by the broker (LogAppendTime).
     pub is_append_time: bool,
@@ -24,9 +28,12 @@ pub struct Arrived<'a> {
 
 /// The fetched batches of one partition.
 pub struct Chunk {
+    /// The broker that sent them. It gets no further fetch request while this chunk is waiting.
     pub broker: NodeId,
     pub topic: CompactString,
     pub partition: i32,
+    /// Starts with the batch that is being read. It may begin before the consumer's position, and end with an
+    /// incomplete batch.
     records: Bytes,
     /// Aborted transactions by first offset, in descending order, so that the next one is at the end.
     aborted: Vec<AbortedTransaction>,
@@ -45,6 +52,7 @@ pub struct ReadProgress {
 }
 
 impl Chunk {
+    /// `place` is the topic and the partition. `aborted` is the list from the fetch response, in any order.
     pub fn new(
         broker: NodeId,
         place: (CompactString, i32),
@@ -63,7 +71,7 @@ impl Chunk {
         }
     }
 
-    /// The offset after the last fetched record.
+    /// The offset after the last complete batch, at which the next fetch starts. `None` if no batch is complete.
     pub fn end(&self) -> Option<Offset> {
         batches(&self.records).last().map(|batch| batch.header.next_offset())
     }
@@ -91,6 +99,7 @@ impl Chunk {
             }
             let mut goes_on = true;
             let read = batch.for_each_record(LARGEST_BATCH, |record| {
+                // A broker returns whole batches, so the first one may begin before the position.
                 if record.offset < position {
                     return true;
                 }
@@ -107,6 +116,7 @@ impl Chunk {
             });
             read.map_err(|fault| self.broken(&batch, &fault.to_string()))?;
             if !goes_on {
+                // Keep this batch, because it may have more records. The position skips those that were read.
                 self.records = records.slice(start..);
                 return Ok(ReadProgress {
                     position,
@@ -124,6 +134,7 @@ impl Chunk {
     }
 
     /// Whether the batch contains records for the application. Control batches and aborted transactions do not.
+    /// Must be called in the order of the batches, because it tracks which aborted transactions are open.
     fn counts(&mut self, batch: &Batch<'_>) -> bool {
         while let Some(next) = self
             .aborted
@@ -133,6 +144,7 @@ impl Chunk {
         }
         let producer = batch.header.producer_id;
         if batch.header.is_control() {
+            // After the abort marker, the producer's next transaction counts again.
             if EndMarker::read(batch).is_some_and(|marker| !marker.commit) {
                 self.aborting.retain(|aborting| *aborting != producer);
             }

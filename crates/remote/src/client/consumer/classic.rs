@@ -1,4 +1,9 @@
-//! A group member with the classic protocol: joins, assigns partitions if it is the leader, sends heartbeats, and leaves.
+//! A group member with the classic protocol: joins, assigns partitions if it is the leader, sends heartbeats, and
+//! leaves.
+//!
+//! In a rebalance, all members give up their partitions and send JoinGroup. The coordinator picks one as the group
+//! leader and gives it all subscriptions. The leader sends the assignment with its SyncGroup request, and each member
+//! gets its part in the SyncGroup response. Heartbeats follow until their response announces the next rebalance.
 
 use crate::client::Client;
 use crate::client::consumer::member::{Member, ask, find};
@@ -33,6 +38,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 const PROTOCOL_TYPE: &str = "consumer";
+/// The only assignor that this consumer offers.
 const ASSIGNOR: &str = "range";
 
 /// Version of the consumer protocol in the members' metadata.
@@ -44,11 +50,12 @@ const MARGIN: Duration = Duration::from_secs(5);
 /// Result of a rebalance.
 pub struct Joined {
     pub assigned: Vec<(CompactString, i32)>,
-    /// Number of partitions of each topic. Only the group leader has it, because it must start a rebalance when topics get more partitions.
+    /// Number of partitions of each topic. Only the group leader has it, because it must start a rebalance when topics
+    /// get more partitions.
     pub counted: Option<BTreeMap<CompactString, usize>>,
 }
 
-/// Returns the number of partitions of each topic.
+/// Returns the number of partitions of each topic. Topics that have an error, such as unknown ones, are left out.
 pub async fn count(client: &mut Client, topics: Vec<CompactString>) -> Result<BTreeMap<CompactString, usize>, Failure> {
     let told = client.metadata("metadata", Some(topics), false).await?;
     let topics = told.topics.into_iter().filter(|topic| topic.error_code == 0);
@@ -73,6 +80,7 @@ impl Member {
     async fn recover(&mut self, failure: Failure) -> Result<(), Failure> {
         match failure.code {
             ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired => return Ok(()),
+            // The group has gone on without this member, so it joins as a new one.
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
                 self.id = CompactString::default();
                 self.epoch.store(-1);
@@ -86,6 +94,9 @@ impl Member {
         Ok(())
     }
 
+    /// One round of JoinGroup and SyncGroup. On success, it starts the heartbeat task.
+    ///
+    /// A new member first gets MEMBER_ID_REQUIRED together with an id, and has to join again with that id (KIP-394).
     async fn try_to_join(&mut self, client: &mut Client, topics: &[CompactString]) -> Result<Joined, Failure> {
         let node = self.coordinator(client).await?;
         let mut link = client.link(node, "joinGroup").await?;
@@ -115,6 +126,7 @@ impl Member {
             protocol_type: Some(PROTOCOL_TYPE.into()),
             protocol_name: Some(ASSIGNOR.into()),
             assignments: match &counted {
+                // A static leader that returns to a stable group is told to keep the existing assignment (KIP-814).
                 Some(counted) if !joined.skip_assignment => assignments(wishes, counted),
                 _ => Vec::new(),
             },
@@ -193,7 +205,7 @@ async fn leave(link: &mut Link, member: &HeartbeatRequest, reason: &str) {
     let _: Option<std::io::Result<LeaveGroupResponse>> = link.ask(&request).await;
 }
 
-/// The way of the heartbeats to the coordinator.
+/// The heartbeat task's own connection to the coordinator.
 struct Route {
     link: Link,
     /// Finds the coordinator again after it has moved.
@@ -201,6 +213,7 @@ struct Route {
 }
 
 /// Sends heartbeats until the consumer has to act, for example because of a rebalance.
+/// If the application has not polled for `max.poll.interval.ms`, the member leaves the group (KIP-62).
 async fn beat(
     Route { mut link, mut client }: Route,
     request: HeartbeatRequest,
@@ -218,6 +231,7 @@ async fn beat(
         let answer: Option<std::io::Result<HeartbeatResponse>> = link.ask(&request).await;
         match answer.map(|answer| answer.map(|answer| ErrorCode::from_code(answer.error_code))) {
             Some(Ok(ErrorCode::None)) => {}
+            // Usually REBALANCE_IN_PROGRESS. Joining again handles the other errors, too.
             Some(Ok(code)) if !is_moving(code) => break,
             // The new coordinator has loaded this member from the log, so the member keeps its partitions.
             _ => link = find(&mut client, &request.group_id, settings.retry_backoff).await,
@@ -227,6 +241,7 @@ async fn beat(
     let _ = news.send(News::Group).await;
 }
 
+/// Encodes a subscription or an assignment, with its version in front.
 fn with_version(message: &impl Message) -> Bytes {
     let mut writer = Writer::with_capacity(256);
     writer.i16(PROTOCOL_VERSION);
@@ -234,12 +249,15 @@ fn with_version(message: &impl Message) -> Bytes {
     writer.into_bytes().unwrap_or_default()
 }
 
+/// Decodes a subscription or an assignment. A newer version is read as the latest known one, because versions only
+/// append fields.
 fn read_with_version<M: Message>(bytes: Bytes) -> Option<M> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16().ok()?.clamp(0, PROTOCOL_VERSION);
     M::decode(&mut reader, version).ok()
 }
 
+/// The subscriptions of all members. Only the response to the group leader contains them.
 fn wishes(joined: &JoinGroupResponse) -> Vec<Wish> {
     let members = joined.members.iter().map(|member| {
         let subscription: Option<ConsumerProtocolSubscription> = read_with_version(member.metadata.clone());
@@ -262,6 +280,7 @@ fn assignments(wishes: Vec<Wish>, partitions: &BTreeMap<CompactString, usize>) -
         .collect()
 }
 
+/// The partitions in a SyncGroup response. An empty or unreadable assignment means none.
 fn assigned(bytes: Bytes) -> Vec<(CompactString, i32)> {
     let assignment: ConsumerProtocolAssignment = read_with_version(bytes).unwrap_or_default();
     let mut all = Vec::new();

@@ -1,4 +1,5 @@
-//! Fetches records from one broker, with one request at a time.
+//! Fetches records from one broker, with one request at a time. Each request names all its partitions; fetch sessions
+//! are not used.
 
 use crate::client::consumer::settings::Settings;
 use crate::client::consumer::{News, Position};
@@ -18,6 +19,7 @@ const NEWEST: i16 = 12;
 /// Result of a fetch, with the requested positions.
 pub struct Fetched {
     pub broker: NodeId,
+    /// Lets the consumer discard data for partitions that it has moved to another offset meanwhile.
     pub asked: Vec<Position>,
     pub answer: io::Result<FetchResponse>,
 }
@@ -27,10 +29,12 @@ pub struct Fetcher {
     requests: mpsc::Sender<Vec<Position>>,
     /// Whether a request is in flight, or its response has not been processed yet.
     pub is_busy: bool,
+    /// Dropping this cancels the task.
     _task: Tasks<()>,
 }
 
 impl Fetcher {
+    /// The task connects with its first request, and again after a failure. Results arrive through `news`.
     pub fn start(broker: NodeId, address: Address, settings: Arc<Settings>, news: mpsc::Sender<News>) -> Fetcher {
         let (requests, mut wanted) = mpsc::channel::<Vec<Position>>(1);
         let mut task = Tasks::new();
@@ -54,6 +58,7 @@ impl Fetcher {
         }
     }
 
+    /// Starts a fetch from these positions without waiting for it.
     pub fn ask(&mut self, wanted: Vec<Position>) {
         self.is_busy = self.requests.try_send(wanted).is_ok();
     }

@@ -36,10 +36,14 @@ impl Epoch {
 pub struct Member {
     pub(super) settings: Arc<Settings>,
     pub(super) group: CompactString,
+    /// The member id; empty until the member has one.
     pub(super) id: CompactString,
     pub(super) epoch: Epoch,
+    /// `None` until it is found, and again after it has moved.
     pub(super) coordinator: Option<NodeId>,
+    /// Through this, the heartbeat task tells the consumer to join again.
     pub(super) news: mpsc::Sender<News>,
+    /// The heartbeat task. It is stopped while the consumer itself joins or leaves.
     pub(super) heart: Tasks<()>,
     /// When the application last called `poll`.
     pub(super) polled: Arc<Mutex<Instant>>,
@@ -64,11 +68,13 @@ impl Member {
         (self.epoch.load(), self.id.clone())
     }
 
-    /// The application polls for records, so it is alive.
+    /// Notes that the application has called `poll`. Without that, the heartbeat task leaves the group after
+    /// `max.poll.interval.ms`.
     pub fn polled(&self) {
         *self.polled.lock() = Instant::now();
     }
 
+    /// The known coordinator, or else the result of one attempt to find it.
     pub async fn coordinator(&mut self, client: &mut Client) -> Result<NodeId, Failure> {
         if let Some(known) = self.coordinator {
             return Ok(known);
@@ -84,6 +90,8 @@ impl Member {
         self.coordinator = None;
     }
 
+    /// Stops the heartbeats, and tells the coordinator if possible. Errors are ignored, because the session times out
+    /// anyway.
     pub async fn leave(&mut self, client: &mut Client) {
         self.heart.abort_all();
         if self.id.is_empty() {
@@ -109,6 +117,8 @@ pub(super) async fn find(client: &mut Client, group: &str, pause: Duration) -> L
     }
 }
 
+/// Sends a request to the coordinator. A connection error becomes NOT_COORDINATOR, so that the caller looks for the
+/// coordinator again.
 pub(super) async fn ask<Q: Message, A: Message>(
     link: &mut Link,
     request: &Q,

@@ -1,7 +1,11 @@
-//! A consumer like Kafka's own. It reads partitions that the caller has chosen, or partitions that its group assigns to it.
+//! A consumer like Kafka's own. It reads partitions that the caller has chosen, or partitions that its group assigns to
+//! it.
 //!
 //! `member.rs` manages the group membership, `rebalance.rs` handles rebalances, `fetcher.rs` fetches records from a
 //! broker, and `chunk.rs` reads them.
+//!
+//! Begin with `Consumer::poll`. Metadata, rebalances and automatic commits all happen within that call. Only fetches
+//! and heartbeats run in background tasks, which report through `News`.
 
 pub mod chunk;
 mod classic;
@@ -52,6 +56,7 @@ const CLOSING: Duration = Duration::from_secs(30);
 pub enum Start {
     At(Offset),
     Earliest,
+    /// At the end of the log, so that only new records are read.
     Latest,
     /// At the group's committed offset. Without one, `auto.offset.reset` decides.
     Committed,
@@ -62,6 +67,7 @@ enum Subscription {
     /// Partitions that the caller has chosen.
     None,
     Topics(Vec<CompactString>),
+    /// All topics whose names match. The consumer matches them itself, against the metadata of all topics.
     Pattern(Regex),
 }
 
@@ -69,11 +75,13 @@ enum Subscription {
 struct Partition {
     topic: CompactString,
     index: i32,
+    /// `None` until the metadata names one, and again after an error of that broker.
     leader: Option<NodeId>,
+    /// Used to find `position` while that is `None`.
     start: Start,
-    /// Offset of the next record for the caller.
+    /// Offset of the next record for the caller. This is the offset that is committed.
     position: Option<Offset>,
-    /// Offset of the next record to fetch.
+    /// Offset of the next record to fetch. It is ahead of `position` by the records that wait in chunks.
     next: Offset,
 }
 
@@ -97,25 +105,32 @@ pub struct Position {
     pub offset: Offset,
 }
 
-/// A consumer.
+/// Reads records from a cluster. Call `assign` or one of the `subscribe` methods, then `poll` repeatedly, and `close`
+/// at the end.
 pub struct Consumer {
     settings: Arc<Settings>,
     client: Client,
     subscription: Subscription,
-    /// Subscribed topics that exist.
+    /// The subscribed topics, sorted. For a pattern, those that currently match.
     topics: Vec<CompactString>,
     partitions: Vec<Partition>,
     fetchers: BTreeMap<NodeId, Fetcher>,
+    /// Fetched data that the caller has not read yet, oldest first.
     chunks: VecDeque<Chunk>,
+    /// The sending end of `heard`. Each background task gets a clone.
     news: mpsc::Sender<News>,
     heard: mpsc::Receiver<News>,
+    /// `None` unless the consumer has subscribed.
     member: Option<Member>,
+    /// Whether the next `poll` has to join the group or to update the assignment.
     must_join: bool,
     /// Number of partitions of each topic at the last assignment, if this member is the group leader.
     counted: Option<BTreeMap<CompactString, usize>>,
-    /// Time of the last metadata update. `stale` is set if the metadata turned out to be incomplete or wrong.
+    /// Time of the last metadata update.
     learned: Option<Instant>,
+    /// Whether the metadata turned out to be incomplete or wrong. It is then updated after the retry backoff.
     stale: bool,
+    /// Time of the last automatic commit, whether or not it succeeded.
     committed: Instant,
     /// Rebalance events that the caller has not read yet, with their times.
     pub changes: Vec<(Timestamp, Change)>,
@@ -145,6 +160,7 @@ impl Consumer {
         }
     }
 
+    /// Adds a partition to read. `Start::Committed` works only in a consumer that has subscribed.
     pub fn assign(&mut self, topic: &str, index: i32, start: Start) {
         self.partitions.push(Partition {
             topic: topic.into(),
@@ -156,12 +172,15 @@ impl Consumer {
         });
     }
 
+    /// Lets the group assign partitions of these topics. The consumer joins with the next `poll`. Fails without
+    /// `group.id`.
     pub fn subscribe(&mut self, topics: &[&str]) -> Result<(), Failure> {
         self.join_a_group(Subscription::Topics(
             topics.iter().map(|topic| CompactString::from(*topic)).collect(),
         ))
     }
 
+    /// Like `subscribe`, for all topics whose names match, including those that are created later.
     pub fn subscribe_to_pattern(&mut self, pattern: Regex) -> Result<(), Failure> {
         self.join_a_group(Subscription::Pattern(pattern))
     }
@@ -239,6 +258,7 @@ impl Consumer {
                     seen => return Ok(seen),
                 }
             }
+            // Wake up regularly even without news, because metadata updates, retries and commits may become due.
             let chores = Instant::now() + self.settings.retry_backoff;
             match timeout_at(until.min(chores), self.heard.recv()).await {
                 Ok(Some(news)) => self.hear(news)?,
@@ -248,6 +268,8 @@ impl Consumer {
         }
     }
 
+    /// Passes a chunk's records to `visit`, and returns their number. If `visit` stops early, the rest is read first
+    /// next time.
     fn read(&mut self, mut chunk: Chunk, visit: &mut dyn FnMut(&Arrived<'_>) -> bool) -> Result<usize, Failure> {
         let found = self
             .partitions
@@ -265,7 +287,8 @@ impl Consumer {
         Ok(seen)
     }
 
-    /// Does everything that is necessary before records can be fetched.
+    /// Does what is due before records can be read, in this order: handle finished fetches, update the metadata, join
+    /// the group, find start positions, commit, and send new fetch requests.
     async fn prepare(&mut self) -> Result<(), Failure> {
         while let Ok(news) = self.heard.try_recv() {
             self.hear(news)?;
@@ -302,6 +325,7 @@ impl Consumer {
         Ok(())
     }
 
+    /// Updates the metadata of the topics that the consumer reads; for a pattern, of all topics.
     async fn learn(&mut self) -> Result<(), Failure> {
         let create = self.settings.create_topics;
         let asked = match &self.subscription {
@@ -332,6 +356,7 @@ impl Consumer {
         Ok(())
     }
 
+    /// Stores the leader of each partition, and starts a fetcher for each broker that has none.
     fn find_leaders(&mut self, told: &MetadataResponse) {
         for partition in &mut self.partitions {
             let topic = told
@@ -352,6 +377,7 @@ impl Consumer {
         }
     }
 
+    /// Sends a fetch request to each idle broker that leads partitions with a known position.
     fn ask_for_more(&mut self) {
         for (broker, fetcher) in &mut self.fetchers {
             // Send the next request only when all records of the last response are read. So there are never more than
@@ -376,6 +402,7 @@ impl Consumer {
         }
     }
 
+    /// Handles an event of a background task.
     fn hear(&mut self, news: News) -> Result<(), Failure> {
         let fetched = match news {
             News::Fetched(fetched) => fetched,
@@ -406,6 +433,7 @@ impl Consumer {
         Ok(())
     }
 
+    /// Forgets that this broker leads any partition, so that the leaders are looked up again.
     fn lose(&mut self, broker: NodeId) {
         self.stale = true;
         for partition in &mut self.partitions {
@@ -429,6 +457,7 @@ impl Consumer {
         };
         match ErrorCode::from_code(told.error_code) {
             ErrorCode::None => {}
+            // Usually retention has removed the records at this position.
             ErrorCode::OffsetOutOfRange => {
                 partition.position = None;
                 partition.start = self.settings.reset.start(topic, index, offset)?;
@@ -465,6 +494,7 @@ impl Consumer {
 }
 
 impl Reset {
+    /// Where to continue if `offset` is out of range. Fails if `auto.offset.reset` is `none`.
     fn start(self, topic: &str, partition: i32, offset: Offset) -> Result<Start, Failure> {
         match self {
             Reset::Earliest => Ok(Start::Earliest),

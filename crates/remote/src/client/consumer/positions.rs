@@ -1,4 +1,7 @@
 //! Start positions of a consumer, and its committed offsets.
+//!
+//! A new partition has only a `Start`. The committed offset comes from the coordinator. If there is none, or the start
+//! is the beginning or the end of the log, the partition's leader supplies the offset.
 
 use crate::client::consumer::Position;
 use crate::client::consumer::settings::Reset;
@@ -56,6 +59,8 @@ impl Consumer {
         Ok(())
     }
 
+    /// Asks the coordinator for committed offsets. Partitions for which it has no answer yet keep `Start::Committed`,
+    /// and are asked for again.
     async fn ask_the_group(&mut self) -> Result<(), Failure> {
         let (Some(group), Some(member)) = (self.settings.group.clone(), self.member.as_mut()) else {
             return Ok(());
@@ -79,6 +84,7 @@ impl Consumer {
                 topics: Some(topics),
                 ..OffsetFetchRequestGroup::default()
             }],
+            // Wait for offsets that an open transaction is about to commit (KIP-447).
             require_stable: true,
             ..OffsetFetchRequest::default()
         };
@@ -112,6 +118,7 @@ impl Consumer {
     }
 
     /// Sets the start position of a partition from the group's committed offset.
+    /// A negative offset means that the group has none, so `auto.offset.reset` decides.
     fn begin(&mut self, topic: &CompactString, index: i32, committed: Offset) -> Result<(), Failure> {
         let reset = self.settings.reset;
         let mut partitions = self.partitions.iter_mut();
@@ -145,6 +152,7 @@ impl Consumer {
         }
     }
 
+    /// Resolves `Start::Earliest` and `Start::Latest` with ListOffsets, for the partitions that this broker leads.
     async fn ask_the_leader(&mut self, leader: NodeId) -> Result<(), Failure> {
         let mut topics: Vec<ListOffsetsTopic> = Vec::new();
         for partition in &self.partitions {
@@ -173,6 +181,7 @@ impl Consumer {
             return Ok(());
         }
         let request = ListOffsetsRequest {
+            // -1 marks the request as that of a consumer, not of a follower.
             replica_id: -1,
             isolation_level: self.settings.read_committed.into(),
             topics,
@@ -208,6 +217,7 @@ impl Consumer {
     }
 
     /// Commits the current positions for the group, and returns them.
+    /// There is only one attempt. A consumer that has not subscribed commits nothing.
     pub async fn commit(&mut self) -> Result<Vec<Position>, Failure> {
         let positions: Vec<_> = self.positions().collect();
         let (Some(group), Some(member)) = (self.settings.group.clone(), self.member.as_mut()) else {

@@ -1,4 +1,5 @@
-//! Kafka's range assignor: divides the partitions of each topic into consecutive ranges, one for each subscribed member.
+//! Kafka's range assignor: divides the partitions of each topic into consecutive ranges, one for each subscribed
+//! member.
 
 use compact_str::CompactString;
 use ottla_schema::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
@@ -7,11 +8,13 @@ use std::collections::BTreeMap;
 /// Subscription of a member.
 pub struct Wish {
     pub member: CompactString,
+    /// `group.instance.id` of a static member.
     pub instance: Option<CompactString>,
     pub topics: Vec<CompactString>,
 }
 
 /// Assigns partitions to members. `partitions` has the number of partitions of each topic.
+/// If a topic's partitions cannot be divided evenly, the first members get one more.
 pub fn assign(
     mut wishes: Vec<Wish>,
     partitions: &BTreeMap<CompactString, usize>,

@@ -10,7 +10,8 @@ use ottla_schema::metadata_response::MetadataResponse;
 use tokio::time::sleep;
 
 impl Consumer {
-    /// Joins the group again if there are new topics or partitions.
+    /// Sets `must_join` if the subscribed topics have changed or, for the leader of a classic group, their numbers of
+    /// partitions.
     pub(super) fn watch_topics(&mut self, told: &MetadataResponse) {
         let mut topics: Vec<CompactString> = match &self.subscription {
             Subscription::None => return,
@@ -35,6 +36,7 @@ impl Consumer {
         self.must_join |= has_changed;
     }
 
+    /// A rebalance with the classic protocol. It is eager: the consumer gives up all partitions before it joins.
     pub(super) async fn rejoin(&mut self) -> Result<(), Failure> {
         self.commit_before_others_read().await;
         self.give_up(|_| true);
@@ -52,6 +54,8 @@ impl Consumer {
     }
 
     /// Revokes and takes partitions until the consumer has the assignment that its group wants.
+    /// With the consumer protocol, partitions that stay are kept. Each further round reports the new state, which tells
+    /// the coordinator that the revoked partitions are free for other members.
     pub(super) async fn reconcile(&mut self) -> Result<(), Failure> {
         loop {
             let owned: Partitions = self.partitions.iter().map(Partition::named).collect();
@@ -66,6 +70,7 @@ impl Consumer {
                 }
                 Target::Have(target) => target,
             };
+            // The first assignment is reported to the application even if it is empty.
             if target == owned && !is_first {
                 break;
             }
@@ -88,6 +93,7 @@ impl Consumer {
         }
     }
 
+    /// Stops reading these partitions, drops their fetched records, and reports them as revoked.
     fn give_up(&mut self, is_lost: impl Fn(&(CompactString, i32)) -> bool) {
         let lost = self.partitions.extract_if(.., |partition| is_lost(&partition.named()));
         let lost: Vec<_> = lost.map(|partition| partition.named()).collect();
@@ -102,6 +108,7 @@ impl Consumer {
         self.changes.push((system::date(), Change::Revoked(lost)));
     }
 
+    /// Commits once more if automatic commits are on, and leaves the group. The caller sets a time limit.
     pub(super) async fn take_leave(&mut self) {
         if self.settings.auto_commit.is_some() {
             while self.commit().await.is_err_and(|failure| is_moving(failure.code)) {

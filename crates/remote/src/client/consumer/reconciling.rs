@@ -1,5 +1,8 @@
 //! A group member with the consumer protocol (KIP-848). Its heartbeats contain its subscription and its partitions,
 //! and the responses contain its assignment.
+//!
+//! The coordinator computes the assignment, so there is no group leader. A background task sends empty heartbeats. When
+//! a response contains an assignment, the task ends, and the consumer calls `Member::reconcile` to act on it.
 
 use crate::client::Client;
 use crate::client::consumer::News;
@@ -39,6 +42,7 @@ pub type Partitions = BTreeSet<(CompactString, i32)>;
 
 /// What the group wants the member to do.
 pub enum Target {
+    /// Own exactly these partitions.
     Have(Partitions),
     /// The group has assigned all partitions of this member to others, so the member must join again.
     Begin,
@@ -61,6 +65,7 @@ impl Member {
             self.epoch.store(JOINS);
         }
         loop {
+            // A member must give up all its partitions before it joins anew.
             if self.epoch.load() == JOINS && !owned.is_empty() {
                 return Ok(Target::Begin);
             }
@@ -78,6 +83,8 @@ impl Member {
         }
     }
 
+    /// Sends one heartbeat with the member's full state, and starts the heartbeat task. A response without an
+    /// assignment means no change.
     async fn try_to_reconcile(
         &mut self,
         client: &mut Client,
@@ -120,6 +127,7 @@ impl Member {
         }
     }
 
+    /// A heartbeat with subscription and owned partitions, as the coordinator needs it for joining and after errors.
     fn whole_heartbeat(
         &self,
         topics: &[CompactString],
@@ -144,6 +152,8 @@ impl Member {
         }
     }
 
+    /// Sends the last heartbeat. A static member only says that it is away, and keeps its partitions until its session
+    /// ends.
     pub(super) async fn leave_for_good(&mut self, client: &mut Client) {
         // If there is no response, the session times out.
         if let Some(node) = self.coordinator
@@ -167,6 +177,7 @@ fn interval_of(answer: &ConsumerGroupHeartbeatResponse) -> Duration {
     milliseconds(answer.heartbeat_interval_ms).max(SHORTEST_INTERVAL)
 }
 
+/// A random member id. The client chooses it, and keeps it when it joins again (KIP-1082).
 fn new_id() -> Result<CompactString, Failure> {
     let mut bytes = [0; 16];
     let filled = system::fill_by_chance(&mut bytes);
@@ -180,7 +191,8 @@ async fn names(client: &mut Client, topics: &[CompactString]) -> Result<Names, F
     Ok(topics.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
 }
 
-/// Converts topic ids to names. Unknown topics are left out, and the next heartbeat tells the group that the member does not own them.
+/// Converts topic ids to names. Unknown topics are left out, and the next heartbeat tells the group that the member
+/// does not own them.
 fn named(assignment: Assignment, names: &Names) -> Partitions {
     let mut all = Partitions::new();
     for topic in assignment.topic_partitions {
@@ -191,7 +203,8 @@ fn named(assignment: Assignment, names: &Names) -> Partitions {
     all
 }
 
-/// Sends heartbeats until the member's assignment changes.
+/// The heartbeat task. It ends when the consumer has to act: after a new assignment, an error, or too long without
+/// `poll`.
 struct Heart {
     link: Link,
     client: Client,

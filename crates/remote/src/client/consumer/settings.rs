@@ -5,11 +5,12 @@ use crate::client::settings::Settings as ClientSettings;
 use ottla_base::config::Properties;
 use std::time::Duration;
 
-/// Where to start if there is no committed offset (`auto.offset.reset`).
+/// Where to start if there is no committed offset, or if the position is out of range (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reset {
     Earliest,
     Latest,
+    /// The value `none`: the consumer fails.
     Refuse,
 }
 
@@ -18,29 +19,39 @@ pub struct Settings {
     pub client: ClientSettings,
     /// Whether to use the classic group protocol instead of the consumer protocol (KIP-848).
     pub classic: bool,
+    /// `group.remote.assignor`: the assignor that the coordinator should use. Only for the consumer protocol.
     pub remote_assignor: Option<String>,
     pub rack: Option<String>,
     pub group: Option<String>,
+    /// `group.instance.id`, which makes the consumer a static member (KIP-345).
     pub instance: Option<String>,
+    /// This and `heartbeat_interval` are only for the classic protocol. With the other one, the broker sets both.
     pub session_timeout: Duration,
     pub heartbeat_interval: Duration,
+    /// Maximum time between two calls of `poll`. It is also sent as the rebalance timeout.
     pub max_poll_interval: Duration,
     /// Time between automatic commits. `None` disables them.
     pub auto_commit: Option<Duration>,
     pub reset: Reset,
+    /// Whether records of open and aborted transactions are hidden (`isolation.level`).
     pub read_committed: bool,
+    /// The broker holds a fetch until it has this many bytes, but at most for `max_wait`.
     pub min_bytes: i32,
     pub max_wait: Duration,
     pub max_bytes: i32,
     pub max_partition_bytes: i32,
+    /// Parsed, but not applied: the caller of `Consumer::poll` decides when to stop.
     pub max_poll_records: usize,
+    /// Whether a pattern skips Kafka's internal topics.
     pub exclude_internal: bool,
+    /// `allow.auto.create.topics`: whether asking for a missing topic may create it.
     pub create_topics: bool,
     pub retry_backoff: Duration,
     pub metadata_max_age: Duration,
 }
 
 impl Settings {
+    /// Keys that are not set get the defaults of Kafka's consumer. An error is one line for the user.
     pub fn new(bootstrap: &str, given: &Properties) -> Result<Settings, String> {
         let wanted = ClientProperties(given);
         let reset = match wanted.text("auto.offset.reset") {

@@ -1,4 +1,5 @@
-//! Background task of a producer: keeps the metadata up to date, and gets a producer id.
+//! The keeper, a background task of a producer. It sends all requests other than Produce: for metadata, for the
+//! producer id, and for transactions. It also starts one sender for each broker.
 
 use crate::client::failure::Failure;
 use crate::client::producer::sender::Sender;
@@ -18,7 +19,7 @@ use tokio::time::{sleep, timeout};
 /// Time between two checks for expired records.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Runs until the task is cancelled.
+/// The keeper's loop. It runs until the task is cancelled.
 pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
     let mut senders = Tasks::new();
     let mut learned: Option<Instant> = None;
@@ -31,6 +32,7 @@ pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
             let unknown = state.topics.values().any(|topic| topic.is_unknown());
             let leaderless = state.queues.iter().any(|queue| queue.leader.is_none());
             let old = learned.is_some_and(|at| at.elapsed() > shared.settings.metadata_max_age);
+            // Missing metadata is asked for at most once per retry backoff.
             let recent = learned.is_some_and(|at| at.elapsed() < shared.settings.retry_backoff);
             let identify = shared.settings.idempotent && state.identity.is_none() && !state.topics.is_empty();
             (identify, (unknown || leaderless || state.stale || old) && !recent)
@@ -64,6 +66,7 @@ pub(super) async fn expire(shared: Arc<Shared>) {
     }
 }
 
+/// Updates the metadata of all topics that the producer has used. After a failure the old metadata stays.
 async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()>) {
     let topics = {
         let mut state = shared.state.lock();
@@ -94,10 +97,12 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
     state.wake_senders();
 }
 
+/// Gets a producer id and epoch. With a transactional id, this also fences earlier producers with that id.
 async fn introduce(shared: &Shared, client: &mut Client) -> Result<(i64, i16), Failure> {
     let settings = &shared.settings;
     let timeout = match &settings.transactional_id {
         Some(_) => settings.transaction_timeout.as_millis(),
+        // Without a transactional id, the broker ignores the timeout.
         None => u128::MAX,
     };
     let request = InitProducerIdRequest {
@@ -139,6 +144,7 @@ fn give_up_expired(shared: &Shared) -> bool {
     for (_, _, batch, failure) in &expired {
         state.lose(batch, failure, shared.settings.transactional_id.is_some());
     }
+    // The application's callback must not run under the lock.
     drop(state);
     let is_any = !expired.is_empty();
     for (topic, partition, batch, failure) in expired {

@@ -1,7 +1,11 @@
-//! A producer like Kafka's own. It collects records in one batch for each partition, and sends a batch when it is full or has waited long enough.
+//! A producer like Kafka's own. It collects records in one batch for each partition, and sends a batch when it is full
+//! or has waited long enough.
 //!
 //! `keeper.rs` keeps the metadata up to date, `sender.rs` sends batches to one of the leaders, and `state.rs`
 //! contains the state that all of them share.
+//!
+//! Begin with `Producer::send`. It only adds the record to a queue (`queue.rs`); the result comes later, through the
+//! `OnDelivery` callback.
 
 mod keeper;
 mod partitioner;
@@ -26,6 +30,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
 /// Upper bound for the size of a record besides its key, value and headers.
+/// It is 5 bytes for the length, 1 for the attributes, 10 for the timestamp delta and 5 for the offset delta.
 const RECORD_OVERHEAD: usize = 21;
 
 /// A record to send.
@@ -51,6 +56,7 @@ impl Outgoing<'_> {
     }
 }
 
+/// Size of a number as a zigzag varint.
 fn varint_size(value: usize) -> usize {
     let bits = usize::BITS - (value << 1).leading_zeros();
     (bits.max(1) as usize).div_ceil(7)
@@ -60,11 +66,13 @@ fn varint_size(value: usize) -> usize {
 pub struct Delivery<'a> {
     pub topic: &'a str,
     pub partition: i32,
+    /// The `mark` of each record, in the order of their offsets.
     pub marks: &'a [u64],
     /// Offset of its first record, or -1 if the broker does not return it.
     pub outcome: Result<Offset, Failure>,
 }
 
+/// Called once for each batch with its final result. It runs on the producer's tasks, so it should be quick.
 pub type OnDelivery = Box<dyn Fn(&Delivery<'_>) + Send + Sync>;
 
 /// State that the application's task, the keeper and the senders share.
@@ -81,10 +89,12 @@ struct Shared {
 /// A producer. Records that are not delivered when it is dropped are lost, so call `flush` first.
 pub struct Producer {
     shared: Arc<Shared>,
+    /// Dropping this cancels the keeper, and with it the senders.
     _keeper: Tasks<()>,
 }
 
 impl Producer {
+    /// Starts the background tasks. No connection is opened before the first record.
     pub fn start(settings: Settings, on_delivery: OnDelivery) -> Producer {
         let client = Client::new(settings.client.clone());
         let shared = Arc::new(Shared {
@@ -103,7 +113,8 @@ impl Producer {
         }
     }
 
-    /// Adds a record to its batch. As in Kafka's producer, this only waits for the first metadata of a topic, and for free memory.
+    /// Adds a record to its batch. As in Kafka's producer, this only waits for the first metadata of a topic, and for
+    /// free memory.
     pub async fn send(&self, record: &Outgoing<'_>) -> Result<(), Failure> {
         let size = record.size();
         let settings = &self.shared.settings;
@@ -143,6 +154,7 @@ impl Producer {
         }
     }
 
+    /// The error after `max.block.ms`, which depends on what `send` was waiting for.
     fn blocked(&self, appended: &Appended, topic: &str, size: usize) -> Failure {
         let settings = &self.shared.settings;
         let waited = settings.max_block.as_millis();

@@ -2,11 +2,13 @@
 
 /// The partition for a key in a topic with this number of partitions.
 pub fn of_key(key: &[u8], partitions: usize) -> usize {
+    // Kafka clears the sign bit, which is not the same as taking the absolute value.
     let positive = murmur2(key) & 0x7fff_ffff;
     positive as usize % partitions.max(1)
 }
 
-/// The hash that Kafka's client uses.
+/// 32-bit MurmurHash2 with Kafka's seed. It must match exactly, so that a key goes to the same partition as with a Java
+/// producer.
 fn murmur2(data: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;

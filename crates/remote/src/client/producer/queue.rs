@@ -31,6 +31,7 @@ pub struct Open {
     pub builder: BatchBuilder,
     /// A value of the application for each record.
     pub marks: Vec<u64>,
+    /// When the first record was added. `linger.ms` and `delivery.timeout.ms` count from here.
     began: Instant,
 }
 
@@ -43,11 +44,13 @@ pub struct Batch {
     /// Size without compression.
     pub size: usize,
     began: Instant,
+    /// Number of failed attempts, which `retries` limits.
     pub failures: i64,
     /// First sequence number. Set when the batch is sent for the first time.
     sequence: Option<i32>,
 }
 
+/// A batch is encoded when it is first sent. The bytes are kept for retries.
 enum Content {
     Records(BatchBuilder),
     Bytes(Bytes),
@@ -68,7 +71,8 @@ impl Batch {
         bytes
     }
 
-    /// Splits the batch into batches with one record each, for a broker that does not accept larger ones. They keep the position of this batch.
+    /// Splits the batch into batches with one record each, for a broker that does not accept larger ones. They keep the
+    /// position of this batch.
     pub fn split(&mut self) -> Vec<Batch> {
         let bytes = self.bytes(None, Compression::NONE, false);
         let mut parts = Vec::with_capacity(self.marks.len());
@@ -104,6 +108,7 @@ impl Batch {
             .ok()
     }
 
+    /// Whether the batch has a sequence number, so that a broker may already have stored it.
     pub fn is_numbered(&self) -> bool {
         self.sequence.is_some()
     }
@@ -130,6 +135,7 @@ fn numbered(
         base_sequence,
         ..header
     };
+    // A retry with the same numbers needs no new checksum.
     if wanted == header {
         return bytes;
     }
@@ -147,9 +153,13 @@ fn numbered(
 /// Limits for the next request.
 #[derive(Clone, Copy)]
 pub struct Limits {
+    /// How long an open batch waits for more records.
     pub linger: Duration,
+    /// Bytes that are left in the request.
     pub room: usize,
+    /// Whether batches get sequence numbers.
     pub idempotent: bool,
+    /// Set while the producer waits for a new id. No further sequence numbers may be used until then.
     pub only_numbered: bool,
 }
 
@@ -157,16 +167,20 @@ pub struct Limits {
 pub struct Queue {
     pub topic: CompactString,
     pub partition: i32,
+    /// `None` if the metadata names no leader. Nothing is sent then.
     pub leader: Option<NodeId>,
     /// Whether the partition was added to the current transaction.
     pub is_enlisted: bool,
     /// Batches to send, in order. After a failure, this includes batches that were sent before.
     waiting: VecDeque<Batch>,
+    /// The batch that gets new records. It comes after all in `waiting`.
     open: Option<Open>,
+    /// Number of batches that were taken and have no result yet.
     pub in_flight: usize,
     /// Set after a failure. Nothing is sent before this time, or while other batches are in flight.
     paused: Option<Instant>,
     next_order: u64,
+    /// Sequence number of the first record in the next batch that is numbered.
     next_sequence: i64,
 }
 
@@ -224,13 +238,15 @@ impl Queue {
             (None, None) => return None,
         };
         match self.paused {
+            // Batches in flight may fail, too, and must then be sent again in their order.
             Some(_) if self.in_flight > 0 => None,
             Some(until) => Some(due.max(until)),
             None => Some(due),
         }
     }
 
-    /// Returns the next batch to send, if it fits into the limits. With `only_numbered`, batches without a sequence number stay in the queue.
+    /// Returns the next batch to send, if it fits into the limits. With `only_numbered`, batches without a sequence
+    /// number stay in the queue.
     pub fn take(&mut self, now: Instant, limits: Limits) -> Option<Batch> {
         if self.due(limits.linger)? > now {
             return None;
@@ -255,6 +271,7 @@ impl Queue {
     }
 
     /// Puts back a batch that was sent but not delivered.
+    /// It returns to its old position, and the queue pauses until `from`.
     pub fn again(&mut self, batch: Batch, from: Instant) {
         self.in_flight -= 1;
         self.paused = self.paused.max(Some(from));

@@ -1,4 +1,7 @@
 //! Sends batches to one broker. Several requests can be in flight at the same time.
+//!
+//! Responses arrive in the order of the requests. Each batch then has one of three fates, which `Sender::judge`
+//! decides: it is delivered, it goes back to its queue for another attempt, or it has failed for good.
 
 use crate::client::failure::Failure;
 use crate::client::link::Link;
@@ -21,12 +24,14 @@ use tokio::time::{sleep, sleep_until};
 
 /// Last version of Produce that contains topic names. Later versions contain topic ids.
 const NEWEST: i16 = 12;
-/// Last version of Produce for transactions. With later versions, brokers add partitions to the transaction by themselves.
+/// Last version of Produce for transactions. A later one would tell the broker to add the partition to the transaction
+/// itself (KIP-890), which this producer does with AddPartitionsToTxn.
 const NEWEST_OF_TRANSACTIONS: i16 = 11;
 
 /// A request without a response yet, with its batches. Each batch has the index of its queue.
 struct Flying {
     sent: Prefix,
+    /// When the request times out.
     until: Instant,
     batches: Vec<(usize, Batch)>,
 }
@@ -60,6 +65,7 @@ impl Said {
 pub(super) struct Sender {
     pub shared: Arc<Shared>,
     pub broker: NodeId,
+    /// Notified when a batch for this broker may have become due.
     pub wake: Arc<Notify>,
 }
 
@@ -70,7 +76,8 @@ impl Sender {
         let mut link = None;
         loop {
             if let Err(_lost) = self.step(&mut link, &mut flying).await {
-                // It is unknown which of these batches have arrived. All are sent again; the broker detects duplicates by their sequence numbers.
+                // It is unknown which of these batches have arrived. All are sent again; the broker detects duplicates
+                // by their sequence numbers.
                 link = None;
                 for lost in flying.drain(..) {
                     let lost: Flying = lost;
@@ -82,6 +89,7 @@ impl Sender {
     }
 
     /// Sends the batches that are due. If there are none, waits for a response or until a batch is due.
+    /// An error means that the connection is lost.
     async fn step(&self, link: &mut Option<Link>, flying: &mut VecDeque<Flying>) -> io::Result<()> {
         let settings = &self.shared.settings;
         let may_send = flying.len() < settings.in_flight;
@@ -122,6 +130,7 @@ impl Sender {
         Ok(())
     }
 
+    /// Sends one Produce request. If that fails, its batches are already settled when the error is returned.
     async fn send(
         &self,
         link: &mut Link,
@@ -174,6 +183,8 @@ impl Sender {
         link.as_mut()
     }
 
+    /// Builds the request. Batches are compressed here, outside the lock, so that the application can go on adding
+    /// records.
     fn request(&self, batches: &mut [(usize, Batch)]) -> ProduceRequest {
         let settings = &self.shared.settings;
         let (identity, places) = {
@@ -214,6 +225,7 @@ impl Sender {
         }
     }
 
+    /// Matches a response with the batches of its request. A partition that is missing in it counts as failed.
     fn hear(&self, batches: Vec<(usize, Batch)>, answer: &ProduceResponse) {
         let said = |index: usize| {
             let (topic, partition) = {
@@ -247,13 +259,15 @@ impl Sender {
                 marks: &settled.batch.marks,
                 outcome: settled.outcome,
             });
-            // Release the batch only after the application was told, because a flush waits until all batches are released.
+            // Release the batch only after the application was told, because a flush waits until all batches are
+            // released.
             self.shared.state.lock().forget(&settled.batch);
         }
         self.shared.changed.notify_waiters();
         self.wake.notify_one();
     }
 
+    /// Decides what a broker's answer means for a batch. Returns `None` if the batch was put back to be sent again.
     fn judge(&self, index: usize, mut batch: Batch, said: Said) -> Option<SettledBatch> {
         let settings = &self.shared.settings;
         let mut state = self.shared.state.lock();
@@ -261,11 +275,13 @@ impl Sender {
         let queue = state.queues.get_mut(index)?;
         let (topic, partition) = (queue.topic.clone(), queue.partition);
         let outcome = match said.code {
+            // A duplicate means that an earlier attempt has arrived.
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(said.base_offset),
             // An earlier batch is missing, so the broker has not stored this one either.
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
                 if settings.idempotent && settings.transactional_id.is_none() =>
             {
+                // If no earlier batch is waiting to fill the gap, only a new producer id helps.
                 if queue.is_first(&batch) {
                     batch.forget_number();
                     state.renewing = true;
@@ -274,6 +290,7 @@ impl Sender {
                 self.shared.asked.notify_one();
                 return None;
             }
+            // The single records may still fit. This does not count as a failed attempt.
             ErrorCode::MessageTooLarge if batch.marks.len() > 1 => {
                 state.split(index, batch);
                 self.shared.asked.notify_one();

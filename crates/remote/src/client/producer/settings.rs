@@ -14,20 +14,25 @@ pub struct Settings {
     /// -1 means all in-sync replicas.
     pub acks: i16,
     pub compression: Compression,
+    /// Size before compression at which a batch is closed. A larger record gets a batch of its own.
     pub batch_size: usize,
     /// How long a batch that is not full waits for more records.
     pub linger: Duration,
+    /// Maximum number of further attempts for a batch.
     pub retries: i64,
     pub retry_backoff: Duration,
     /// Maximum time to deliver a record, including all attempts (`delivery.timeout.ms`).
     pub delivery_patience: Duration,
     /// Maximum time for which `send` waits for metadata or free memory (`max.block.ms`).
     pub max_block: Duration,
+    /// Limit for the uncompressed size of all records without a result. `send` waits when it is reached.
     pub buffer_memory: usize,
     pub max_request_size: usize,
+    /// Maximum number of unanswered requests for each broker.
     pub in_flight: usize,
     /// Whether batches have sequence numbers, so that retries cause no duplicates.
     pub idempotent: bool,
+    /// `partitioner.ignore.keys`: whether records with a key are spread like those without one.
     pub ignore_keys: bool,
     pub transactional_id: Option<CompactString>,
     pub transaction_timeout: Duration,
@@ -35,6 +40,7 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Keys that are not set get the defaults of Kafka's producer. An error is one line for the user.
     pub fn new(bootstrap: &str, given: &Properties) -> Result<Settings, String> {
         let wanted = ClientProperties(given);
         let acks = match wanted.choice("acks", &["all", "-1", "0", "1"])? {
@@ -75,6 +81,8 @@ impl Settings {
 }
 
 /// A producer is idempotent by default, unless other settings prevent it.
+/// If idempotence was explicitly asked for, such a conflict is an error. At most 5 requests may be in flight, because a
+/// broker remembers only the last 5 batches of each producer and partition.
 fn idempotent(wanted: &ClientProperties<'_>, acks: i16, retries: i64, in_flight: usize) -> Result<bool, String> {
     let asked = wanted.0.contains_key("enable.idempotence");
     let hindered = if !wanted.flag("enable.idempotence", true)? {

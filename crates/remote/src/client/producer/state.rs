@@ -1,4 +1,6 @@
 //! The records of a producer that are not delivered yet, and the topics and brokers that they are for.
+//!
+//! One lock protects all of it. Nothing here does I/O or waits, so the lock is only held briefly.
 
 use crate::client::failure::Failure;
 use crate::client::producer::queue::{Batch, Identity, Limits, Queue};
@@ -20,16 +22,20 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct State {
     pub topics: BTreeMap<CompactString, Topic>,
+    /// One queue for each partition. Queues are never removed, so their indexes stay valid.
     pub queues: Vec<Queue>,
-    /// One sender for each broker that leads a partition.
+    /// Wakes the sender of each known broker.
     pub senders: BTreeMap<NodeId, Arc<Notify>>,
     /// Last known addresses of the brokers.
     pub addresses: BTreeMap<NodeId, Address>,
+    /// Uncompressed size of all batches whose result has not been reported yet.
     buffered: usize,
+    /// `None` until InitProducerId has been answered, and always for a producer that is not idempotent.
     pub identity: Option<Identity>,
-    /// A sequence number is missing for good. When no numbered batch is left, the producer gets a new id, and numbering starts again.
+    /// A sequence number is missing for good. When no numbered batch is left, the producer gets a new id, and numbering
+    /// starts again.
     pub renewing: bool,
-    /// Whether a flush is waiting.
+    /// Whether a flush is waiting. Batches then do not linger.
     pub hurry: bool,
     /// Whether the application waits for free memory.
     is_full: bool,
@@ -46,9 +52,11 @@ pub struct State {
 pub struct Topic {
     /// Indexes in `State::queues`, by partition.
     queues: Vec<usize>,
+    /// An error from the metadata. The next `send` to this topic returns and clears it.
     pub failure: Option<Failure>,
-    /// Current partition for records without a key, and the number of bytes that it got since it was chosen.
+    /// Current partition for records without a key.
     sticky: Option<usize>,
+    /// Bytes that the `sticky` partition has got since it was chosen.
     stuck: usize,
 }
 
@@ -56,15 +64,19 @@ pub struct Topic {
 pub enum Appended {
     /// The record was added. If a sender has to be woken, it is returned.
     Done(Option<Arc<Notify>>),
+    /// The topic's partitions are not known yet. The caller wakes the keeper and tries again.
     NoTopic,
+    /// `buffer.memory` is used up. The caller tries again after a delivery.
     NoRoom,
 }
 
 impl State {
+    /// Whether the result of every record has been reported.
     pub fn is_empty(&self) -> bool {
         self.buffered == 0
     }
 
+    /// Chooses the record's partition and adds it to the open batch there. `size` is its `Outgoing::size`.
     pub fn append(&mut self, record: &Outgoing<'_>, size: usize, settings: &Settings) -> Result<Appended, Failure> {
         let Some(topic) = self.topics.get_mut(record.topic) else {
             self.topics.insert(record.topic.into(), Topic::default());
@@ -102,6 +114,7 @@ impl State {
             .push(record.timestamp, record.key, record.value, record.headers);
         open.marks.push(record.mark);
         self.buffered += open.builder.size() - before;
+        // Only a new batch changes when the sender's next request is due.
         let sender = queue.leader.filter(|_| is_new);
         Ok(Appended::Done(
             sender.and_then(|leader| self.senders.get(&leader).cloned()),
@@ -122,7 +135,8 @@ impl State {
         }
     }
 
-    /// Takes the batches for the next request to this broker: at most one for each partition, with its index in `queues`.
+    /// Takes the batches for the next request to this broker: at most one for each partition, with its index in
+    /// `queues`.
     pub fn take(&mut self, broker: NodeId, settings: &Settings) -> Vec<(usize, Batch)> {
         if settings.idempotent && self.identity.is_none() {
             return Vec::new();
@@ -166,6 +180,7 @@ impl State {
         queue.in_flight -= 1;
         for part in batch.split() {
             self.buffered += part.size;
+            // `again` expects a batch that is in flight.
             queue.in_flight += 1;
             queue.again(part, Instant::now());
         }
@@ -198,6 +213,7 @@ impl State {
         self.renewing && self.queues.iter().all(|queue| queue.numbered() == 0)
     }
 
+    /// Drops the producer id, so that the keeper gets a new one. Call it only if `may_renew` allows it.
     pub fn renew(&mut self) {
         self.identity = None;
         self.renewing = false;
@@ -207,6 +223,7 @@ impl State {
     }
 
     /// Updates a topic from its metadata.
+    /// New partitions get their queues.
     pub fn learn(&mut self, told: &MetadataResponseTopic) {
         let name = told.name.clone().unwrap_or_default();
         let Some(topic) = self.topics.get_mut(&name) else {
@@ -248,7 +265,8 @@ impl Topic {
         self.queues.is_empty()
     }
 
-    /// Returns the partition for the next record without a key. It stays the same for about one batch, and is then chosen at random.
+    /// Returns the partition for the next record without a key. It stays the same for about one batch, and is then
+    /// chosen at random.
     fn stick(&mut self, size: usize, batch_size: usize, queues: &[Queue]) -> usize {
         let current = self.sticky.filter(|_| self.stuck < batch_size);
         let partition = current.unwrap_or_else(|| {

@@ -1,4 +1,8 @@
-//! Transactions of a producer. It adds each partition to the transaction before it sends records there, and commits at the end.
+//! Transactions of a producer. It adds each partition to the transaction before it sends records there, and commits at
+//! the end.
+//!
+//! The keeper sends the requests; the application only sets `is_ending` and waits. There is no abort: after an error
+//! the transaction stays open until the coordinator aborts it.
 
 use crate::client::Client;
 use crate::client::coordinators::Coordinated;
@@ -13,14 +17,16 @@ use ottla_schema::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::end_txn_response::EndTxnResponse;
 
-/// Last versions of AddPartitionsToTxn and EndTxn before KIP-890. With later versions, the end of a transaction changes the
-/// producer epoch.
+/// Last versions of AddPartitionsToTxn and EndTxn before KIP-890. With later versions, the end of a transaction changes
+/// the producer epoch.
 const NEWEST_ADD: i16 = 3;
 const NEWEST_END: i16 = 4;
 
 impl Producer {
-    /// Commits the current transaction. It contains all records since the last commit. Either all of them become visible, or none.
+    /// Commits the current transaction. It contains all records since the last commit. Either all of them become
+    /// visible, or none.
     pub async fn commit(&self) -> Result<(), Failure> {
+        // Every record must have its result first. A lost one spoils the transaction.
         self.flush().await;
         self.shared.state.lock().is_ending = true;
         loop {
@@ -40,13 +46,15 @@ impl Producer {
     }
 }
 
+/// One attempt to find the transaction coordinator.
 pub async fn coordinator(client: &mut Client, id: &str) -> Result<NodeId, Failure> {
     client
         .find_coordinator("findCoordinator", Coordinated::Transactions(id))
         .await
 }
 
-/// Takes the next step of the transaction: commits it if that was requested, or adds partitions with waiting records to it.
+/// Takes the next step of the transaction: commits it if that was requested, or adds partitions with waiting records to
+/// it.
 pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactString) {
     let (identity, is_ending, new) = {
         let state = shared.state.lock();
@@ -66,6 +74,7 @@ pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactSt
     }
 }
 
+/// Whether a request to the transaction coordinator may succeed if it is repeated.
 fn may_pass(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -79,6 +88,7 @@ fn may_pass(code: ErrorCode) -> bool {
     )
 }
 
+/// Commits with EndTxn. If no partition was added, the coordinator knows no transaction, so nothing is sent.
 async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity: Identity) -> Result<(), Failure> {
     let is_there = shared.state.lock().queues.iter().any(|queue| queue.is_enlisted);
     if is_there {
@@ -99,6 +109,7 @@ async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity:
     Ok(())
 }
 
+/// Adds partitions to the transaction with AddPartitionsToTxn. Only then do the senders take their batches.
 async fn enlist(
     shared: &Shared,
     client: &mut Client,
