@@ -1,4 +1,7 @@
 //! The checkpoint files in a log dir, which hold one offset for each partition.
+//!
+//! A file is text: a line with the version 0, a line with the number of entries, and then `topic partition offset` for
+//! each.
 
 use crate::storage::replace::{read_small, replace};
 use ottla_base::types::{Offset, PartitionId};
@@ -7,9 +10,12 @@ use std::fmt::Write;
 use std::io;
 use std::path::Path;
 
+/// Up to where each log is flushed. Recovery after a crash begins there.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
+/// Log start offsets that DeleteRecords has moved beyond the base offset of the first segment.
 pub const LOG_STARTS: &str = "log-start-offset-checkpoint";
+/// Up to where each log is compacted.
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// Not a file of Kafka: the size of each log at a clean shutdown.
 pub const CLOSED_SIZES: &str = ".ottla_closed";
@@ -46,6 +52,7 @@ pub fn read(path: &Path) -> io::Result<Read> {
     }
 }
 
+/// Replaces the file atomically, and flushes it.
 pub fn write(path: &Path, offsets: &Offsets) -> io::Result<()> {
     replace(path, encode(offsets).as_bytes(), true)
 }

@@ -1,7 +1,8 @@
-//! The new segment that compaction writes. Its files are first called `.cleaned`, then `.swap`, and finally take the place of the old ones.
+//! The new segment that compaction writes. Its files are first called `.cleaned`, then `.swap`, and finally take the
+//! place of the old ones.
 //!
-//! As long as one file is still called `.cleaned`, the segment is discarded after a crash. Once all are called `.swap`, the next start completes the
-//! replacement.
+//! As long as one file is still called `.cleaned`, the segment is discarded after a crash. Once all are called `.swap`,
+//! the next start completes the replacement.
 
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::Folder;
@@ -30,6 +31,7 @@ pub struct CleanedSegment {
     folder: Arc<Folder>,
     base_offset: Offset,
     log: File,
+    /// Batches that are not written to `log` yet.
     buffer: Vec<u8>,
     room: usize,
     size: u64,
@@ -84,6 +86,7 @@ impl CleanedSegment {
             self.write_out()?;
         }
         self.buffer.extend_from_slice(&header.to_bytes());
+        // A batch that is larger than the buffer is written directly.
         if bytes > self.room {
             self.write_out()?;
             return write(&mut self.log, body);
@@ -104,7 +107,8 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Writes the indexes and flushes all files. `modified` is the modification time of the old segment, which retention may need.
+    /// Writes the indexes and flushes all files. `modified` is the modification time of the old segment, which
+    /// retention may need.
     pub fn finish(&mut self, modified: SystemTime, pool: &Arc<FilePool>) -> io::Result<()> {
         self.write_out()?;
         self.builder.add_time();

@@ -1,7 +1,8 @@
-//! A file with sorted entries of a fixed size: the format of the offset index, the time index and the transaction index.
+//! A file with sorted entries of a fixed size: the format of the offset index, the time index and the transaction
+//! index.
 //!
-//! The indexes of the active segment are sparse files of full size, because Kafka maps them into memory. They are trimmed to their entries when the segment
-//! is closed.
+//! The indexes of the active segment are sparse files of full size, because Kafka maps them into memory. They are
+//! trimmed to their entries when the segment is closed.
 
 use crate::storage::file_pool::{FilePool, PooledFile};
 use crate::storage::folder::{DELETED, Folder};
@@ -24,6 +25,7 @@ pub struct EntryFile<const N: usize> {
     base_offset: Offset,
     suffix: &'static str,
     file: PooledFile,
+    /// Number of entries. The file may be longer, see `blown_up`.
     count: AtomicU32,
     /// Whether the file has its full, sparse size.
     blown_up: AtomicBool,
@@ -38,8 +40,8 @@ const UNKNOWN: u32 = u32::MAX;
 const FIRST_BLOCK: u32 = 32;
 const LARGEST_BLOCK: u32 = 2_048;
 
-/// The suffix of a file that was set aside, so that a new one can take its name: 0 for none, 1 for `.deleted`, and a larger number for `.<number>.deleted`,
-/// which is used if an older file is already called `.deleted`.
+/// The suffix of a file that was set aside, so that a new one can take its name: 0 for none, 1 for `.deleted`, and a
+/// larger number for `.<number>.deleted`, which is used if an older file is already called `.deleted`.
 #[derive(Debug, Default)]
 pub struct Aside(AtomicU32);
 
@@ -122,7 +124,8 @@ impl<const N: usize> EntryFile<N> {
         Ok((read == N).then_some(entry))
     }
 
-    /// Passes the entries from `first` on to `visit`, until that returns `false`. Reads them in blocks, because there may be hundreds of thousands.
+    /// Passes the entries from `first` on to `visit`, until that returns `false`. Reads them in blocks, because there
+    /// may be hundreds of thousands.
     pub fn walk(&self, first: u32, mut visit: impl FnMut(&[u8; N]) -> bool) -> io::Result<()> {
         let (mut next, count, mut block) = (first, self.count(), FIRST_BLOCK);
         if next >= count {
@@ -151,7 +154,8 @@ impl<const N: usize> EntryFile<N> {
         }
     }
 
-    /// The last entry for which `before` returns `true`, by binary search. All earlier entries must fulfil the condition, too.
+    /// The last entry for which `before` returns `true`, by binary search. All earlier entries must fulfil the
+    /// condition, too.
     pub fn last_where(&self, before: impl Fn(&[u8; N]) -> bool) -> io::Result<Option<(u32, [u8; N])>> {
         let (mut low, mut high) = (0, self.count());
         let mut found = None;
@@ -232,6 +236,7 @@ impl<const N: usize> EntryFile<N> {
         self.file.get_or_create(|| self.path()).map(|_| ())
     }
 
+    /// Flushes the file, unless it has no entries or has not changed since the last flush.
     pub fn flush(&self) -> io::Result<()> {
         let count = self.count();
         if count == 0 || self.flushed.load(Ordering::Acquire) == count {
@@ -247,7 +252,8 @@ impl<const N: usize> EntryFile<N> {
         self.file.close();
     }
 
-    /// Removes the file together with its segment. The number of entries stays, so that a late reader gets an error instead of an empty result.
+    /// Removes the file together with its segment. The number of entries stays, so that a late reader gets an error
+    /// instead of an empty result.
     pub fn remove(&self) -> io::Result<()> {
         self.close();
         remove_if_there(&self.path())

@@ -1,4 +1,6 @@
 //! `leader-epoch-checkpoint`: the start offset of each leader epoch of a partition.
+//!
+//! The file is text: a line with the version 0, a line with the number of entries, and then `epoch offset` for each.
 
 use ottla_base::types::{LeaderEpoch, Offset};
 use std::fmt::Write;

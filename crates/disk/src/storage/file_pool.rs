@@ -1,5 +1,5 @@
-//! Opens files when they are needed, and closes those that were not used for the longest time. So a broker can have tens of thousands of partitions without
-//! reaching the limit of open files.
+//! Opens files when they are needed, and closes those that were not used for the longest time. So a broker can have
+//! tens of thousands of partitions without reaching the limit of open files.
 
 use crate::storage::limits;
 use ottla_base::locks::Mutex;
@@ -33,6 +33,7 @@ impl FilePool {
         self.open.load(Ordering::Relaxed)
     }
 
+    /// Counts a file that was just opened, and closes others if that exceeds the limit.
     fn opened(&self, slot: &Arc<Slot>) {
         self.open.fetch_add(1, Ordering::Relaxed);
         let mut queue = self.queue.lock();
@@ -42,7 +43,8 @@ impl FilePool {
         self.close_oldest(&mut queue, self.limit, Some(slot));
     }
 
-    /// Closes half of the files after the system has run out of file descriptors. Returns `false` if none could be closed.
+    /// Closes half of the files after the system has run out of file descriptors. Returns `false` if none could be
+    /// closed.
     pub fn make_room(&self) -> bool {
         let open = self.open_files();
         self.close_oldest(&mut self.queue.lock(), open / 2, None);
@@ -81,10 +83,13 @@ pub struct PooledFile {
     slot: Arc<Slot>,
 }
 
+/// The state of one file, shared between its owner and the pool's queue.
 struct Slot {
     pool: Arc<FilePool>,
     handle: Mutex<Option<Arc<File>>>,
+    /// Set by each access. It gives the file its second chance.
     used: AtomicBool,
+    /// Whether the slot is in the pool's queue.
     queued: AtomicBool,
 }
 

@@ -11,7 +11,9 @@ pub const DEFAULT_INTERVAL: u32 = 4096;
 /// Collects the index entries that appending the same batches would have written.
 pub struct IndexBuilder {
     interval: u32,
+    /// Bytes of batches since the last offset entry.
     pub since_index: u64,
+    /// The largest timestamp so far, with the last offset of its batch.
     pub largest: TimeEntry,
     pub offsets: Vec<OffsetEntry>,
     pub times: Vec<TimeEntry>,
@@ -31,6 +33,7 @@ impl IndexBuilder {
         }
     }
 
+    /// Takes the next batch, which begins at `position` in the `.log` file.
     pub fn add(&mut self, position: u64, header: &BatchHeader) {
         let last_offset = header.last_offset();
         if header.max_timestamp > self.largest.timestamp {

@@ -15,7 +15,8 @@ pub fn raise_open_files() -> u64 {
     allowed.unwrap_or(u64::MAX)
 }
 
-/// How the allowed number of open files is divided. Many client connections must not prevent logs from opening their files.
+/// How the allowed number of open files is divided. Many client connections must not prevent logs from opening their
+/// files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenFiles {
     /// For files of logs. Beyond this number, those that were not used for the longest time are closed.
@@ -24,6 +25,7 @@ pub struct OpenFiles {
 }
 
 impl OpenFiles {
+    /// Logs get a quarter of the allowed files, but between 16 and 4096. Connections get most of the rest.
     pub fn share(allowed: u64) -> OpenFiles {
         let allowed = usize::try_from(allowed).unwrap_or(usize::MAX);
         let logs = (allowed / 4).clamp(16, 4096);
@@ -36,7 +38,8 @@ impl OpenFiles {
     }
 }
 
-/// Whether the process or the whole system has too many open files. This is temporary and does not mean that the disk has failed.
+/// Whether the process or the whole system has too many open files. This is temporary and does not mean that the disk
+/// has failed.
 pub fn is_out_of_files(error: &io::Error) -> bool {
     use rustix::io::Errno;
     [Errno::MFILE, Errno::NFILE]

@@ -52,6 +52,7 @@ fn decode(text: &str) -> Result<MetaProperties, String> {
             .ok_or_else(|| format!("{NAME}: {key} is missing"))
     };
     let version = value("version")?;
+    // Version 0 is from the time of ZooKeeper, when the id had another key.
     let (id_key, known) = match version {
         "1" => ("node.id", true),
         "0" => ("broker.id", true),

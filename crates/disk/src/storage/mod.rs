@@ -1,4 +1,9 @@
-//! Reads and writes Kafka's files, byte for byte. This module makes no decisions about offsets and never reads the clock.
+//! Reads and writes Kafka's files, byte for byte. This module makes no decisions about offsets and never reads the
+//! clock.
+//!
+//! A log dir has `meta_properties`, the `checkpoint` files, and one `folder` for each partition. That folder has
+//! `partition_metadata`, the `epoch_checkpoint`, and for each `segment` a `.log` file, an `offset_index`, a
+//! `time_index`, possibly a `txn_index`, and a `producer_snapshot`. Begin with `segment`.
 
 pub mod checkpoint;
 pub mod cleaned;

@@ -1,4 +1,7 @@
 //! `.index` files: pairs of a batch's last offset and its position in the `.log` file. Only some batches have an entry.
+//!
+//! To find an offset, a reader looks up the last entry at or below it, and reads batch headers from that position on.
+//! Offsets are stored relative to the segment's base offset.
 
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;

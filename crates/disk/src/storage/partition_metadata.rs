@@ -12,6 +12,7 @@ use std::path::Path;
 pub enum Read {
     TopicId(Uuid),
     Missing,
+    /// The file exists, but cannot be parsed.
     Noise,
 }
 

@@ -1,4 +1,5 @@
-//! Reads and writes at a position in a file. Only this module uses the special Linux calls and their portable replacements.
+//! Reads and writes at a position in a file. Only this module uses the special Linux calls and their portable
+//! replacements.
 
 use ottla_base::blocking::{Thread, may_take_long};
 use ottla_base::system::crash_point::half;
@@ -66,8 +67,9 @@ pub fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: u64) ->
 /// Unit in which the operating system writes to the disk.
 const PAGE: u64 = 4096;
 
-/// Whether a page between two positions was never written to disk. After a power failure, such a page holds only zeros from the end of the last flush on. No
-/// batch begins with this many zeros, and other kinds of damage hardly ever zero the whole rest of a page.
+/// Whether a page between two positions was never written to disk. After a power failure, such a page holds only zeros
+/// from the end of the last flush on. No batch begins with this many zeros, and other kinds of damage hardly ever zero
+/// the whole rest of a page.
 pub fn lacks_a_page(file: &File, from: u64, to: u64) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;

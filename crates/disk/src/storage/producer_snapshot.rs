@@ -1,4 +1,7 @@
 //! `.snapshot` files: the state of a partition's producers before the offset in the file name.
+//!
+//! A snapshot is written whenever a segment is closed, and at a clean shutdown. A start then only has to replay the
+//! batches after it.
 
 use ottla_base::system::crash_point;
 use ottla_base::system::crash_point::half;

@@ -20,7 +20,8 @@ pub enum Scanned {
         position: u64,
         header: BatchHeader,
     },
-    /// No valid batch begins at this position: it holds random bytes or zeros, the batch would exceed the end, or its offset is lower than expected.
+    /// No valid batch begins at this position: it holds random bytes or zeros, the batch would exceed the end, or its
+    /// offset is lower than expected.
     Broken {
         position: u64,
     },
@@ -28,7 +29,8 @@ pub enum Scanned {
 }
 
 thread_local! {
-    /// A small window that can be reused. Most scans are short, and clearing a new window would take half of their time.
+    /// A small window that can be reused. Most scans are short, and clearing a new window would take half of their
+    /// time.
     static SPARE_WINDOW: Cell<Option<Vec<u8>>> = const { Cell::new(None) };
 }
 
@@ -39,9 +41,12 @@ pub struct Scan<'a> {
     beyond: Offset,
     position: u64,
     end: u64,
+    /// The lowest base offset that the next batch may have.
     next_offset: Offset,
     window: Vec<u8>,
+    /// Position in the file of the window's first byte.
     window_at: u64,
+    /// Number of valid bytes in the window.
     filled: usize,
     thread: Thread,
 }
@@ -119,6 +124,7 @@ impl<'a> Scan<'a> {
             let whole = self.have(position, size)?;
             return Ok(whole && crc32c::crc32c(&self.slice(position, size)[CRC_START..]) == header.crc);
         }
+        // The batch is larger than the window, so the checksum is computed piece by piece.
         let (mut at, end, mut crc) = (position + CRC_START as u64, position + size as u64, 0);
         while at < end {
             let step = (end - at).min(self.window.len() as u64) as usize;
@@ -176,8 +182,8 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// The complete batch that `advance` has returned; `None` if its checksum is wrong. If the batch is larger than the window, the window grows, but only
-    /// after the checksum has proven that the size is right.
+    /// The complete batch that `advance` has returned; `None` if its checksum is wrong. If the batch is larger than the
+    /// window, the window grows, but only after the checksum has proven that the size is right.
     pub fn intact_batch(&mut self, position: u64, header: &BatchHeader) -> io::Result<Option<&[u8]>> {
         let Some(size) = header.size() else { return Ok(None) };
         if !self.is_intact(position, header)? {

@@ -1,7 +1,7 @@
 //! One segment of a partition: a `.log` file of record batches and its index files.
 //!
-//! Batches are stored byte for byte as they arrived, so a fetch can send a range of the file with `sendfile`, without copying. One thread appends. Readers
-//! share the file and see only what the log has published.
+//! Batches are stored byte for byte as they arrived, so a fetch can send a range of the file with `sendfile`, without
+//! copying. One thread appends. Readers share the file and see only what the log has published.
 
 use crate::storage::entry_file::Aside;
 use crate::storage::file_pool::{FilePool, PooledFile};
@@ -45,6 +45,7 @@ pub struct Segment {
     pub index: OffsetIndex,
     pub time_index: TimeIndex,
     pub txn_index: TxnIndex,
+    /// Bytes of complete batches. The file may be longer, because of preallocation or a write that is under way.
     size: AtomicU64,
     state: Mutex<State>,
     damage: RwLock<Vec<Damage>>,
@@ -59,6 +60,7 @@ struct State {
     since_index: u64,
     /// The largest timestamp so far, with the last offset of its batch. `None` if it was not looked up yet.
     largest: Option<TimeEntry>,
+    /// Timestamp of the last entry in the time index.
     last_indexed: Timestamp,
     /// The largest timestamp of the first batch; `segment.ms` counts from it.
     first_timestamp: Option<Timestamp>,
@@ -66,9 +68,11 @@ struct State {
     dirty: bool,
 }
 
-/// A range of bytes that holds no valid batch but is followed by valid ones. It is kept for a repair, and readers get an error there.
+/// A range of bytes that holds no valid batch but is followed by valid ones. It is kept for a repair, and readers get
+/// an error there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage {
+    /// This and `to` are positions in the `.log` file; `to` is exclusive.
     pub from: u64,
     pub to: u64,
     /// The range of offsets that this part may have held.
@@ -144,7 +148,8 @@ impl Segment {
             crash_point::reached();
             file.set_len(size)?;
         }
-        // Without preallocation there is nothing to trim until the first write, so a broker with many idle logs stops quickly.
+        // Without preallocation there is nothing to trim until the first write, so a broker with many idle logs stops
+        // quickly.
         segment.state().dirty = layout.preallocate.is_some();
         Ok(segment)
     }
@@ -162,6 +167,7 @@ impl Segment {
         self.folder.file(self.base_offset, folder::SNAPSHOT)
     }
 
+    /// The `.log` file. It is opened again if the pool has closed it.
     pub fn file(&self) -> io::Result<Arc<File>> {
         self.log.get(|| self.log_path())
     }
@@ -199,7 +205,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Adds an index entry by Kafka's rule: just before a batch, if more than `index.interval.bytes` were written since the last entry.
+    /// Adds an index entry by Kafka's rule: just before a batch, if more than `index.interval.bytes` were written since
+    /// the last entry.
     fn index_batch(&self, state: &mut State, header: &BatchHeader, position: u64, layout: &Layout) -> io::Result<()> {
         if state.since_index > u64::from(layout.index_interval_bytes) {
             let entry = OffsetEntry {
@@ -218,6 +225,8 @@ impl Segment {
     }
 
     /// Whether the batch, which has `bytes` bytes, must go into a new segment.
+    /// As in Kafka, the age is measured between the timestamps of the first batch and this one. The clock counts only
+    /// if the first batch has no timestamp.
     pub fn is_full(&self, batch: &BatchHeader, bytes: u64, limits: &RollLimits) -> bool {
         let size = self.size();
         let waited = match self.first_timestamp().filter(|first| *first >= 0) {
@@ -246,7 +255,8 @@ impl Segment {
         first.map(|header| header.max_timestamp)
     }
 
-    /// Position and header of the batch that holds `offset`, or of the next batch if none does. `None` if all batches end before it.
+    /// Position and header of the batch that holds `offset`, or of the next batch if none does. `None` if all batches
+    /// end before it.
     pub fn locate(&self, offset: Offset, end: u64) -> Result<Option<(u64, BatchHeader)>, SegmentError> {
         let file = self.file()?;
         let start = self.start_of_walk(&file, offset)?;
@@ -258,7 +268,8 @@ impl Segment {
         Ok(found)
     }
 
-    /// Passes the headers of the batches between two positions to `visit`, until that returns `false`. Skips known damage.
+    /// Passes the headers of the batches between two positions to `visit`, until that returns `false`. Skips known
+    /// damage.
     pub fn walk(
         &self,
         start: u64,
@@ -274,7 +285,8 @@ impl Segment {
         };
         let mut scan = Scan::new(&file, start, end, self.base_offset, window).on(Thread::MayServeClients);
         loop {
-            // Damage is skipped before the header is parsed: a wrong length would lead past good batches, or into the middle of one.
+            // Damage is skipped before the header is parsed: a wrong length would lead past good batches, or into the
+            // middle of one.
             if let Some(damage) = damage_at(scan.position()).filter(|_| scan.position() < end) {
                 scan.skip_to(damage.to, damage.next_offset);
                 continue;
@@ -291,8 +303,8 @@ impl Segment {
         }
     }
 
-    /// Marks the damaged bytes at `offset`, so that readers get an error there. Everything before `offset` must be readable. Returns the offset of the next
-    /// intact batch, or `until` if none follows in this segment.
+    /// Marks the damaged bytes at `offset`, so that readers get an error there. Everything before `offset` must be
+    /// readable. Returns the offset of the next intact batch, or `until` if none follows in this segment.
     pub fn fence(&self, offset: Offset, until: Offset) -> io::Result<Offset> {
         let (file, end, known) = (self.file()?, self.size(), self.damage());
         let start = self.start_of_walk(&file, offset - 1)?;
@@ -332,8 +344,8 @@ impl Segment {
         }
     }
 
-    /// A position from which to search for `offset`. An index entry is used only if its batch is really at that position, because a damaged index must not
-    /// hide records.
+    /// A position from which to search for `offset`. An index entry is used only if its batch is really at that
+    /// position, because a damaged index must not hide records.
     pub fn start_of_walk(&self, file: &File, offset: Offset) -> io::Result<u64> {
         let entry = match self.index.lookup(offset) {
             Ok(entry) => entry,
@@ -345,6 +357,7 @@ impl Segment {
         Ok(if genuine { u64::from(entry.position) } else { 0 })
     }
 
+    /// Whether an entry of the offset index matches the batch at its position.
     pub fn is_batch_at(&self, file: &File, entry: &OffsetEntry) -> io::Result<bool> {
         let mut header = [0; HEADER_SIZE];
         let read = read_on(Thread::MayServeClients, file, &mut header, u64::from(entry.position))?;
@@ -353,7 +366,8 @@ impl Segment {
         Ok(found.is_some_and(|header| header.last_offset() == entry.last_offset))
     }
 
-    /// Bytes `from..to` of the `.log` file. Opens the file now, because an error can no longer be reported once the response is being sent.
+    /// Bytes `from..to` of the `.log` file. Opens the file now, because an error can no longer be reported once the
+    /// response is being sent.
     pub fn range(self: &Arc<Segment>, from: u64, to: u64) -> io::Result<FileRange> {
         self.file()?;
         Ok(FileRange {
@@ -372,8 +386,8 @@ impl Segment {
         *self.damage.write() = damage;
     }
 
-    /// The largest timestamp, with the last offset of its batch. The first call looks it up. If the last entry of the time index does not match a batch, both
-    /// indexes are rebuilt.
+    /// The largest timestamp, with the last offset of its batch. The first call looks it up. If the last entry of the
+    /// time index does not match a batch, both indexes are rebuilt.
     pub fn largest(&self) -> io::Result<TimeEntry> {
         if let Some(known) = self.state().largest {
             return Ok(known);
@@ -396,7 +410,8 @@ impl Segment {
         *state.largest.get_or_insert(largest)
     }
 
-    /// Searches from the last entry of the time index to the end of the segment. Also returns the last indexed timestamp.
+    /// Searches from the last entry of the time index to the end of the segment. Also returns the last indexed
+    /// timestamp.
     fn walk_for_largest(&self, mut largest: TimeEntry) -> io::Result<(TimeEntry, Timestamp)> {
         let last_indexed = self.time_index.last()?.map_or(NO_TIMESTAMP, |entry| entry.timestamp);
         let file = self.file()?;
@@ -414,6 +429,7 @@ impl Segment {
         Ok((largest, last_indexed))
     }
 
+    /// Whether an entry of the time index matches a batch. An unreadable segment counts as no match.
     pub fn is_time_of_batch(&self, entry: &TimeEntry) -> bool {
         match self.locate(entry.offset, self.size()) {
             Ok(Some((_, header))) => header.last_offset() == entry.offset && header.max_timestamp == entry.timestamp,
@@ -421,7 +437,8 @@ impl Segment {
         }
     }
 
-    /// Rebuilds the offset and the time index from the batches, with the rule that `append` uses. Returns the largest timestamp.
+    /// Rebuilds the offset and the time index from the batches, with the rule that `append` uses. Returns the largest
+    /// timestamp.
     pub fn rebuild_indexes(&self, layout: Option<&Layout>) -> io::Result<TimeEntry> {
         let interval = layout.map_or(DEFAULT_INTERVAL, |layout| layout.index_interval_bytes);
         let mut builder = IndexBuilder::new(self.base_offset, interval);
@@ -433,7 +450,8 @@ impl Segment {
         self.adopt_indexes(builder, true)
     }
 
-    /// Writes the indexes that were built while reading the segment. `sealed` also adds the entry for the largest timestamp, as for a closed segment.
+    /// Writes the indexes that were built while reading the segment. `sealed` also adds the entry for the largest
+    /// timestamp, as for a closed segment.
     pub fn adopt_indexes(&self, mut builder: IndexBuilder, sealed: bool) -> io::Result<TimeEntry> {
         if sealed {
             builder.add_time();
@@ -468,7 +486,8 @@ impl Segment {
         Ok(since.map_or(0, |since| since.as_millis() as Timestamp))
     }
 
-    /// Closes the active segment: adds the largest timestamp to the time index and trims the files to their used length.
+    /// Closes the active segment: adds the largest timestamp to the time index and trims the files to their used
+    /// length.
     pub fn seal(&self) -> io::Result<()> {
         if !self.state().dirty {
             return Ok(());
@@ -549,8 +568,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Renames all files to `.deleted` and returns the new names, so that they can be removed later. Until then readers can still use them, even if new files
-    /// take the old names.
+    /// Renames all files to `.deleted` and returns the new names, so that they can be removed later. Until then readers
+    /// can still use them, even if new files take the old names.
     pub fn set_aside(&self) -> io::Result<Vec<PathBuf>> {
         let log = self.log.while_unopened(|| self.aside.set(&self.log_path()))?;
         let others = [
@@ -578,6 +597,7 @@ impl Segment {
         remove_if_there(&self.log_path())
     }
 
+    /// Releases the file descriptors. The files are opened again when they are needed.
     pub fn close(&self) {
         self.log.close();
         self.index.file.close();
@@ -602,6 +622,7 @@ pub struct RollLimits {
     pub segment_ms: i64,
     pub index_bytes: u32,
     pub now: Timestamp,
+    /// When the segment became active, by the broker's clock.
     pub created: Timestamp,
 }
 

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-/// Asks ext4 to distribute the folders in `parent` over the disk, as it does for folders in the root of a file system. Otherwise the files of all partitions
-/// share a few groups of inodes, and without a journal each new file first searches all inodes of its group that were freed in the last minutes. This is only
-/// a hint, and other file systems refuse it.
+/// Asks ext4 to distribute the folders in `parent` over the disk, as it does for folders in the root of a file system.
+/// Otherwise the files of all partitions share a few groups of inodes, and without a journal each new file first
+/// searches all inodes of its group that were freed in the last minutes. This is only a hint, and other file systems
+/// refuse it.
 #[cfg(target_os = "linux")]
 pub fn spread_folders(parent: &Path) {
     use ottla_base::system::{crash_point, portable_io};

@@ -1,4 +1,7 @@
 //! `.timeindex` files: pairs of the largest timestamp so far and the last offset of its batch. Both ascend.
+//!
+//! An entry says that no record up to its offset has a later timestamp. So a search for a time can skip everything up
+//! to the last entry before that time.
 
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;

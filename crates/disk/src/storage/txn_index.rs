@@ -1,4 +1,7 @@
 //! `.txnindex` files: the aborted transactions of a segment, sorted by the offset of their markers.
+//!
+//! A fetch with `read_committed` returns the entries that overlap its records, so that the consumer can skip them. A
+//! transaction is listed in the segment that has its marker, which may be a later one than that of its records.
 
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
@@ -18,6 +21,7 @@ pub struct AbortedTxn {
     /// Offset of the ABORT marker.
     pub last_offset: Offset,
     /// Last stable offset right after the marker was written.
+    /// All transactions that began before it had ended by then, so a search can stop here.
     pub last_stable_offset: Offset,
 }
 
@@ -37,6 +41,7 @@ impl TxnIndex {
         self.file.push(&encode(aborted), None)
     }
 
+    /// Replaces all entries. Without any, the file is removed.
     pub fn rewrite(&self, aborted: &[AbortedTxn]) -> io::Result<()> {
         if aborted.is_empty() {
             return self.file.clear();
@@ -65,7 +70,8 @@ impl TxnIndex {
         Ok(Some(found))
     }
 
-    /// Adds the transactions that overlap `from..until` to `found`. Returns `true` if later segments cannot contain any more of them.
+    /// Adds the transactions that overlap `from..until` to `found`. Returns `true` if later segments cannot contain any
+    /// more of them.
     pub fn collect(&self, from: Offset, until: Offset, found: &mut Vec<AbortedTxn>) -> io::Result<bool> {
         // The entries are sorted by the offset of their markers, so earlier ones can be skipped.
         let over = self
