@@ -1,6 +1,6 @@
 //! The basis of all other crates: types, configuration keys, record batches, TLS, and access to the operating system.
 //!
-//! Nothing here knows about partitions, groups or the cluster. Good places to begin:
+//! It keeps no state of partitions, groups or the cluster. Good places to begin:
 //! - `types` and `error_code` have the vocabulary of the whole program.
 //! - `record` reads, validates and builds record batches.
 //! - `config` has every configuration key of Kafka.

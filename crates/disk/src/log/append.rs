@@ -1,6 +1,7 @@
 //! Appends record batches: validates a batch, assigns its offsets, writes it and makes it visible.
 //!
-//! Duplicates are detected under the same lock that protects the write, so that two retries of one request are never both written.
+//! Duplicates are detected under the same lock that protects the write, so that two retries of one request are never
+//! both written.
 
 use crate::log::extents::OwnExtent;
 use crate::log::producers::{Change, Judge, Verdict};
@@ -16,18 +17,21 @@ use ottla_base::record::validate;
 use ottla_base::record::validate::{Accepted, Origin, Rejection};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
-/// How a leader appends a batch: the leader epoch, who wrote the batch, and the proof that its transaction may continue.
+/// How a leader appends a batch: its leader epoch, the source of the batch, and the proof that a transaction may begin.
 #[derive(Clone, Copy, Debug)]
 pub struct How {
     pub leader_epoch: LeaderEpoch,
     pub origin: Origin,
-    /// For transaction markers: the transaction version, which decides how the producer epoch is checked. 0 for everything else.
+    /// For transaction markers: the transaction version, which decides how the producer epoch is checked. 0 for
+    /// everything else.
     pub transaction_version: i16,
-    /// For the first batch of a transaction in this partition, and for the marker that ends a hanging transaction. See `Proof`.
+    /// For the first batch of a transaction in this partition, and for the marker that ends a hanging transaction. See
+    /// `Proof`.
     pub proof: Proof,
 }
 
 impl How {
+    /// For a producer's batch. To begin a transaction, the caller must also set `proof`.
     pub fn client(leader_epoch: LeaderEpoch) -> How {
         How {
             leader_epoch,
@@ -37,6 +41,7 @@ impl How {
         }
     }
 
+    /// For a coordinator's records and for transaction markers.
     pub fn coordinator(leader_epoch: LeaderEpoch) -> How {
         How {
             leader_epoch,
@@ -46,6 +51,7 @@ impl How {
         }
     }
 
+    /// For the metadata log.
     pub fn raft(leader_epoch: LeaderEpoch) -> How {
         How {
             leader_epoch,
@@ -63,6 +69,7 @@ pub struct Appended {
     pub last_offset: Offset,
     /// Set if `message.timestamp.type` is LogAppendTime, and for duplicates.
     pub append_time: Option<Timestamp>,
+    /// The log start offset, for the Produce response.
     pub log_start: Offset,
     /// The batch was a retry and had been written before. The offsets are those of the first attempt.
     pub duplicate: bool,
@@ -99,7 +106,8 @@ impl Log {
             .map(Attempt::Done)
     }
 
-    /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than `most`.
+    /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
+    /// `most`.
     pub fn validate_within(&self, most: u64, records: &Bytes, now: Timestamp) -> Option<Result<Accepted, Rejection>> {
         let settings = self.settings();
         validate::validate_within(most, records, &settings.batches, Origin::Client, &self.name, now)
@@ -112,6 +120,7 @@ impl Log {
         self.append_accepted(&mut writer, accepted, how, &self.settings(), now)
     }
 
+    /// Assigns the offsets, checks producer epoch and sequence number, and writes the batch unless it is a duplicate.
     fn append_accepted(
         &self,
         writer: &mut Writer,
@@ -120,6 +129,7 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
+        // The checksum does not cover these two fields, so it stays valid.
         let mut header = accepted.header;
         header.base_offset = self.end_offset();
         header.leader_epoch = how.leader_epoch;
@@ -171,8 +181,9 @@ impl Log {
         last_offset + 1 - self.recovery_point() >= settings.flush_messages
     }
 
-    /// Appends batches that were fetched from the leader, with the offsets and leader epochs they already have. Batches with an epoch above `leader_epoch`
-    /// were written by a newer leader that this replica does not follow yet. They are not appended.
+    /// Appends batches that were fetched from the leader, with the offsets and leader epochs they already have. Batches
+    /// with an epoch above `leader_epoch` were written by a newer leader that this replica does not follow yet. They
+    /// are not appended. Returns the last offset that was appended, if any.
     pub fn append_as_follower(
         &self,
         records: &Bytes,
@@ -209,8 +220,8 @@ impl Log {
         Ok(last)
     }
 
-    /// Whether the leader's first batch begins below the log start offset. That happens because DeleteRecords can cut inside a batch. The log is empty then,
-    /// so it can begin anew at the batch's base offset without losing records.
+    /// Whether the leader's first batch begins below the log start offset. That happens because DeleteRecords can cut
+    /// inside a batch. The log is empty then, so it can begin anew at the batch's base offset without losing records.
     fn begins_inside(&self, header: &BatchHeader) -> bool {
         let end = self.end_offset();
         self.log_start() == end && header.last_offset() >= end
@@ -242,6 +253,7 @@ impl Log {
         self.guarded(self.write(writer, batch, change, settings, now))
     }
 
+    /// A follower checks only the format and the checksum. The leader has validated the records.
     fn check_replicated(&self, batch: &Batch<'_>) -> Result<(), Rejection> {
         if batch.header.magic != MAGIC || !batch.is_intact() {
             let message = format!(
@@ -287,7 +299,8 @@ impl Log {
                 self.extent.iter().for_each(OwnExtent::list_aborted);
             }
             writer.producers.verifications.appended(header);
-            // Must happen before the new log end offset is visible: read_committed consumers must never see an open transaction.
+            // Must happen before the new log end offset is visible: read_committed consumers must never see an open
+            // transaction.
             self.publish_unstable(writer);
         }
         let bytes = (HEADER_SIZE + batch.body.len()) as u64;
@@ -298,6 +311,7 @@ impl Log {
         Ok(())
     }
 
+    /// Starts a new segment if this batch must not go into the active one.
     fn roll_if_full(
         &self,
         writer: &mut Writer,

@@ -138,6 +138,7 @@ impl Dir {
         self.meta.as_ref()
     }
 
+    /// The directory id from `meta.properties`, by which the controller knows this dir (KIP-858).
     pub fn id(&self) -> Option<Uuid> {
         self.meta.as_ref().and_then(|meta| meta.directory_id)
     }
@@ -204,16 +205,17 @@ impl Dir {
         Ok(())
     }
 
-    /// Lowers the recovery point of a log, and the offset up to which it was compacted. Must be called before records are
-    /// removed. Otherwise a start after a crash would report them as lost, or take those in their place for compacted.
+    /// Lowers the recovery point of a log, and the offset up to which it was compacted. Must be called before records
+    /// are removed. Otherwise a start after a crash would report them as lost, or take those in their place for
+    /// compacted.
     pub(crate) fn lower_checkpoints(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
         [checkpoint::RECOVERY_POINTS, checkpoint::CLEANER_OFFSETS]
             .into_iter()
             .try_for_each(|name| self.change_checkpoint(name, log, to, |known| known > to))
     }
 
-    /// Raises the recovery point of a log. Must be called before flushed records are compacted: above the recovery point, the next start after a power
-    /// failure takes gaps for losses.
+    /// Raises the recovery point of a log. Must be called before flushed records are compacted: above the recovery
+    /// point, the next start after a power failure takes gaps for losses.
     pub(crate) fn raise_recovery_point(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
         self.change_checkpoint(checkpoint::RECOVERY_POINTS, log, to, |known| known < to)
     }
@@ -238,8 +240,8 @@ impl Dir {
         self.write_checkpoint(name, told)
     }
 
-    /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and recovery after a crash would apply
-    /// those to the new one.
+    /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and
+    /// recovery after a crash would apply those to the new one.
     pub(crate) fn forget_namesake(&self, log: &TopicPartition) -> io::Result<()> {
         let told: Vec<_> = {
             let checkpoints = self.checkpoints.lock();
@@ -266,6 +268,7 @@ pub enum FolderName {
     Stray,
     /// `__cluster_metadata-0`. The metadata quorum opens it, not the log manager.
     ClusterMetadata,
+    /// A name of no known form. The folder is ignored with a warning.
     Strange,
 }
 
@@ -273,6 +276,7 @@ pub enum FolderName {
 const LONGEST_NAME: usize = 255;
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub const CLUSTER_METADATA: &str = "__cluster_metadata-0";
+// Suffixes of folder names, the same as in Kafka.
 pub const FUTURE: &str = "-future";
 pub const DELETE: &str = "-delete";
 pub const STRAY: &str = "-stray";
@@ -296,7 +300,8 @@ impl FolderName {
         }
     }
 
-    /// `<topic>-<partition>.<32 hex digits><suffix>`. The topic is shortened if the name would be too long for the file system.
+    /// `<topic>-<partition>.<32 hex digits><suffix>`. The topic is shortened if the name would be too long for the file
+    /// system.
     pub fn with_suffix(topic: &str, partition: PartitionId, unique: Uuid, suffix: &str) -> String {
         let tail = format!("-{partition}.{:032x}{suffix}", u128::from_be_bytes(unique.0));
         let room = LONGEST_NAME - tail.len();
@@ -308,8 +313,8 @@ impl FolderName {
         format!("{topic}{tail}")
     }
 
-    /// Whether the folder name of a copy fits into the file system's limit. It is never shortened, because the topic is read from it. A partition of a topic
-    /// with a very long name cannot move to another log dir.
+    /// Whether the folder name of a copy fits into the file system's limit. It is never shortened, because the topic is
+    /// read from it. A partition of a topic with a very long name cannot move to another log dir.
     pub fn has_room_for_copy(topic: &str, partition: PartitionId) -> bool {
         FolderName::with_suffix(topic, partition, Uuid::ZERO, FUTURE).len() <= LONGEST_NAME
     }
@@ -321,6 +326,7 @@ fn without_hex(name: &str) -> Option<&str> {
     (hex.len() == 32 && hex.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(stem)
 }
 
+/// Splits `<topic>-<partition>` at the last hyphen, because the topic may contain hyphens, too.
 fn split(name: &str) -> Option<(String, PartitionId)> {
     let (topic, number) = name.rsplit_once('-')?;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');

@@ -48,6 +48,8 @@ pub struct DirInfo {
     pub id: Option<Uuid>,
     pub online: bool,
     pub cordoned: bool,
+    /// This and `usable_bytes` describe the file system. They are `None` if the dir is offline or its space cannot be
+    /// read.
     pub total_bytes: Option<u64>,
     pub usable_bytes: Option<u64>,
     pub replicas: Vec<ReplicaInfo>,
@@ -60,6 +62,7 @@ pub struct ReplicaInfo {
     pub partition: PartitionId,
     pub size: u64,
     pub end_offset: Offset,
+    /// Whether this is a copy that is being made to move the partition here.
     pub is_future: bool,
 }
 
@@ -68,11 +71,13 @@ pub struct ReplicaInfo {
 pub enum Choice {
     /// The dir with the fewest logs.
     FewestLogs,
+    /// The dir with this directory id.
     Dir(Uuid),
 }
 
 impl LogDirs {
-    /// Locks all log dirs. A dir that cannot be used is marked offline. Returns an error if none is usable, or if another process uses one of them.
+    /// Locks all log dirs. A dir that cannot be used is marked offline. Returns an error if none is usable, or if
+    /// another process uses one of them.
     pub fn lock(paths: &[PathBuf], pool: Arc<FilePool>, random: Random) -> Result<LogDirs, DirError> {
         let mut dirs = Vec::new();
         let mut first_error = None;
@@ -145,7 +150,8 @@ impl LogDirs {
         self.table().logs.iter().cloned().collect()
     }
 
-    /// Returns the log of a replica, and creates it if there is none. Callers must not create the same log at the same time.
+    /// Returns the log of a replica, and creates it if there is none. Callers must not create the same log at the same
+    /// time.
     pub fn get_or_create(
         &self,
         (topic, partition): (&str, PartitionId),
@@ -199,7 +205,8 @@ impl LogDirs {
         table.logs.insert(Hosted { log: log.clone(), dir });
         let orphan = table.copies.remove(topic, partition);
         drop(table);
-        // The copy was made from a log that is lost now, and may hold the only remaining records. So it is kept under a new name.
+        // The copy was made from a log that is lost now, and may hold the only remaining records. So it is kept under a
+        // new name.
         if let Some(kept) = orphan.and_then(|copy| self.set_aside(&copy)) {
             warn!(
                 "{topic}-{partition} begins anew; what had been copied of the lost log is in {}",
@@ -231,6 +238,7 @@ impl LogDirs {
         }
     }
 
+    /// An online dir for a new log. Fails if the wanted dir may be one of those that are offline.
     fn choose(&self, table: &Table, choice: Choice) -> Result<Arc<Dir>, Rejection> {
         let online = || self.dirs.iter().filter(|dir| dir.is_online());
         let missing = |message: &str| Rejection::new(ErrorCode::KafkaStorageError, message);
@@ -238,14 +246,16 @@ impl LogDirs {
             if let Some(found) = online().find(|dir| dir.id() == Some(id)) {
                 return Ok(found.clone());
             }
-            // If all dirs are online but none has this id, the disk was replaced, and the log begins anew on another one.
+            // If all dirs are online but none has this id, the disk was replaced, and the log begins anew on another
+            // one.
             if self.dirs.iter().any(|dir| !dir.is_online()) {
                 return Err(missing("its log dir is offline"));
             }
         }
         let free = online().filter(|dir| !table.cordoned.contains(dir.path()));
         let fewest = free.min_by_key(|dir| dir.logs.load(Ordering::Relaxed));
-        // The controller may have assigned this replica just before all dirs were cordoned, so a cordoned dir is used then.
+        // The controller may have assigned this replica just before all dirs were cordoned, so a cordoned dir is used
+        // then.
         let chosen = fewest.or_else(|| online().next());
         chosen.cloned().ok_or_else(|| missing("every log dir is offline"))
     }
@@ -319,7 +329,8 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Notes the incarnation id of this broker in all log dirs. Called before the broker registers. After a crash, the id proves that no records were lost.
+    /// Notes the incarnation id of this broker in all log dirs. Called before the broker registers. After a crash, the
+    /// id proves that no records were lost.
     pub fn begin(&self, incarnation: Uuid) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             if let Err(error) = dir.begin(incarnation) {
@@ -331,7 +342,8 @@ impl LogDirs {
         }
     }
 
-    /// Takes a log dir offline with all its logs, and returns these. Copies in it are given up, because the original logs are in other dirs.
+    /// Takes a log dir offline with all its logs, and returns these. Copies in it are given up, because the original
+    /// logs are in other dirs.
     pub fn fail(&self, dir: &Arc<Dir>) -> Vec<Arc<Log>> {
         dir.set_offline();
         let (lost, copies) = {
@@ -405,6 +417,7 @@ impl ReplicaInfo {
     }
 }
 
+/// Refuses a log that belongs to an earlier topic of the same name.
 fn same_topic(log: Arc<Log>, topic_id: Uuid) -> Result<Arc<Log>, Rejection> {
     if log.topic_id() == topic_id {
         return Ok(log);

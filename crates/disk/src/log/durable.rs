@@ -1,4 +1,5 @@
-//! Everything that a log writes to disk besides records: closed segments, producer snapshots, flushes, and the files of a clean shutdown.
+//! Everything that a log writes to disk besides records: closed segments, producer snapshots, flushes, and the files of
+//! a clean shutdown.
 
 use crate::log::replica::{Log, Writer, segment_of};
 use crate::storage::segment::Segment;
@@ -17,6 +18,8 @@ impl Log {
         self.roll_at(&mut writer, end, now)
     }
 
+    /// Like `roll`, with the base offset of the new segment. It can be above the log end offset on a follower whose
+    /// leader has compacted the records in between. An empty active segment is then removed.
     pub(crate) fn roll_at(&self, writer: &mut Writer, base: Offset, now: Timestamp) -> io::Result<()> {
         let segments = self.segments();
         let Some(active) = segments
@@ -68,7 +71,8 @@ impl Log {
         // One flush at a time: data that another thread is flushing is on disk only when that flush has returned.
         let _flushing = self.flushing.lock();
         if self.is_failed() {
-            // The operating system reports a failed write only once. A second flush would succeed although data may be lost.
+            // The operating system reports a failed write only once. A second flush would succeed although data may be
+            // lost.
             return Err(io::Error::other("an earlier write has failed"));
         }
         let mut writer = self.writer();
@@ -89,6 +93,7 @@ impl Log {
         Ok(())
     }
 
+    /// Flushes the segments that hold `from..up_to`, and the folder if files were created or removed in it.
     pub(super) fn flush_segments(
         &self,
         segments: &[Arc<Segment>],
@@ -100,7 +105,8 @@ impl Log {
             if segment.base_offset >= up_to {
                 break;
             }
-            // The active segment may be closed without another record. Then no later flush would cover its transaction index.
+            // The active segment may be closed without another record. Then no later flush would cover its transaction
+            // index.
             let flushed = segment.flush().and_then(|()| {
                 let Some(next) = segments.get(index + 1) else {
                     return segment.txn_index.file.flush();
@@ -109,9 +115,11 @@ impl Log {
                 // The next recovery begins with this snapshot. Without it, a compacted log is read from its start.
                 replace::sync_file(&next.snapshot_path())
             });
-            // Retention and compaction may have removed this segment meanwhile. Then it needs no flush, and an error only means that its files are gone.
+            // Retention and compaction may have removed this segment meanwhile. Then it needs no flush, and an error
+            // only means that its files are gone.
             let is_there = || {
-                // Retention and compaction hold this lock from the first renamed file until the list of segments is correct again.
+                // Retention and compaction hold this lock from the first renamed file until the list of segments is
+                // correct again.
                 let _writer = self.writer();
                 self.segments().iter().any(|there| Arc::ptr_eq(there, segment))
             };
@@ -129,7 +137,8 @@ impl Log {
         Ok(())
     }
 
-    /// The offset up to which the log should be flushed now: closed segments always, the active one if `flush.ms` has passed. `None` if nothing is due.
+    /// The offset up to which the log should be flushed now: closed segments always, the active one if `flush.ms` has
+    /// passed. `None` if nothing is due.
     pub fn flush_due(&self, now: Timestamp) -> Option<Offset> {
         let (end, active) = {
             let tail = self.tail();
@@ -144,7 +153,8 @@ impl Log {
         (due > self.recovery_point()).then_some(due)
     }
 
-    /// Closes the log for a clean shutdown: trims its files, writes a producer snapshot and flushes everything. Later appends fail.
+    /// Closes the log for a clean shutdown: trims its files, writes a producer snapshot and flushes everything. Later
+    /// appends fail.
     pub fn close(&self, now: Timestamp) -> Result<(), Rejection> {
         if self.closed.swap(true, Ordering::AcqRel) || self.is_failed() {
             return Ok(());
@@ -171,7 +181,8 @@ impl Log {
     }
 }
 
-/// Closes a segment. If the log has transactions, the transaction index is created even if it is empty, so that a missing one is recognized as lost.
+/// Closes a segment. If the log has transactions, the transaction index is created even if it is empty, so that a
+/// missing one is recognized as lost.
 fn seal(active: &Segment, writer: &Writer) -> io::Result<()> {
     if writer.producers.saw_transactions() {
         active.txn_index.file.create()?;

@@ -1,10 +1,14 @@
-//! The start offset of each leader epoch. Followers compare them to find out where their log diverges from the leader's.
+//! The start offset of each leader epoch. Followers compare them to find out where their log diverges from the
+//! leader's.
+//!
+//! This is Kafka's leader epoch cache (KIP-101, KIP-279). A follower names its latest epoch, the leader tells where
+//! that epoch ends in its own log, and the follower truncates what it has beyond that offset.
 
 use crate::storage::epoch_checkpoint::EpochEntry;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::{LeaderEpoch, Offset};
 
-/// Epochs and start offsets both ascend.
+/// The leader epochs of one log with their start offsets. Both ascend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Epochs(Vec<EpochEntry>);
 
@@ -21,7 +25,8 @@ impl Epochs {
         self.0.last().map(|entry| entry.epoch)
     }
 
-    /// Notes that `epoch` begins at `start`, and removes entries that contradict it. Returns `true` if anything has changed.
+    /// Notes that `epoch` begins at `start`, and removes entries that contradict it. Returns `true` if anything has
+    /// changed.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if epoch < 0 || start < 0 {
             return false;
@@ -31,7 +36,8 @@ impl Epochs {
             .last()
             .is_none_or(|last| last.epoch != epoch || start < last.start);
         if news {
-            // This epoch may begin earlier than known so far. Later epochs with no records of their own are removed, too.
+            // This epoch may begin earlier than known so far. Later epochs with no records of their own are removed,
+            // too.
             self.0.retain(|entry| {
                 entry.start < start && entry.epoch <= epoch || entry.start == start && entry.epoch == epoch
             });
@@ -42,8 +48,8 @@ impl Epochs {
         news
     }
 
-    /// Learns the epoch of a batch that is already in the log. The first epoch begins at the start of the log, even if compaction has removed its first
-    /// records.
+    /// Learns the epoch of a batch that is already in the log. The first epoch begins at the start of the log, even if
+    /// compaction has removed its first records.
     pub fn learn(&mut self, header: &BatchHeader, log_begins: Offset) {
         match self.latest() {
             None => self.assign(header.leader_epoch, log_begins),
@@ -66,7 +72,8 @@ impl Epochs {
         self.0.get(index).map(|entry| entry.epoch)
     }
 
-    /// End offset of `epoch`. If the log has no such epoch, it is that of the next lower one. Returns the epoch that was used, too.
+    /// End offset of `epoch`. If the log has no such epoch, it is that of the next lower one. Returns the epoch that
+    /// was used, too. `None` if the epoch is negative or later than all known ones.
     pub fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         if epoch < 0 {
             return None;
@@ -80,7 +87,7 @@ impl Epochs {
         Some((held.map_or(epoch, |entry| entry.epoch), end))
     }
 
-    /// Removes epochs that begin at `end` or later.
+    /// Removes epochs that begin at `end` or later. Returns whether there were any.
     pub fn truncate_end(&mut self, end: Offset) -> bool {
         let before = self.0.len();
         self.0.retain(|entry| entry.start < end);

@@ -1,7 +1,9 @@
-//! The size and end offset of each log in a dir, in a memory-mapped file that stays up to date even if the process is killed (`SharedCells`).
+//! The size and end offset of each log in a dir, in a memory-mapped file that stays up to date even if the process is
+//! killed (`SharedCells`).
 //!
-//! After `kill -9`, the page cache still holds everything that the broker wrote. If a log is shorter than this file says, something else has changed it, and
-//! the replica must not claim the missing records. The numbers are lower bounds at any moment: before records are removed, the extent is set to unknown.
+//! After `kill -9`, the page cache still holds everything that the broker wrote. If a log is shorter than this file
+//! says, something else has changed it, and the replica must not claim the missing records. The numbers are lower
+//! bounds at any moment: before records are removed, the extent is set to unknown.
 //!
 //! The file is never flushed. After a reboot or a new mount it is ignored (`last_stop.rs`).
 
@@ -30,9 +32,10 @@ pub struct Extent {
     pub aborted: u64,
 }
 
-/// Numbers per row: the topic id in two halves, the partition plus 1, the end offset, the bytes, the aborted transactions, and two unused ones. A row is free
-/// if its partition is 0.
+/// Numbers per row: the topic id in two halves, the partition plus 1, the end offset, the bytes, the aborted
+/// transactions, and two unused ones. A row is free if its partition is 0.
 const ROW: usize = 8;
+// Positions of the numbers within a row.
 const ID: usize = 0;
 const REST_OF_ID: usize = 1;
 const PARTITION: usize = 2;
@@ -49,7 +52,8 @@ type Key = (Uuid, PartitionId);
 
 /// The extents file of one log dir.
 pub struct Extents {
-    /// `None` if the file system does not show when it was mounted, because the file could not be trusted after a crash.
+    /// `None` if the file system does not show when it was mounted, because the file could not be trusted after a
+    /// crash.
     file: Option<File>,
     /// Whether an earlier process left the file, and the page cache still holds everything that was written.
     is_intact: bool,
@@ -112,7 +116,8 @@ impl Extents {
         state.found.get(&(topic_id, partition)).and_then(Row::extent)
     }
 
-    /// Assigns a row to a log that was opened. Returns `None` if the file cannot grow; the extent of that log is then unknown after a crash.
+    /// Assigns a row to a log that was opened. Returns `None` if the file cannot grow; the extent of that log is then
+    /// unknown after a crash.
     pub fn claim(&self, topic_id: Uuid, partition: PartitionId) -> Option<OwnExtent> {
         let file = self.file.as_ref()?;
         let mut state = self.state.lock();
@@ -160,12 +165,14 @@ impl Extents {
 
 impl State {
     fn grow(&mut self, file: &File) -> io::Result<()> {
-        // Zeros are written, instead of only extending the file: if the disk is full, a later store to the mapped memory would kill the process.
+        // Zeros are written, instead of only extending the file: if the disk is full, a later store to the mapped
+        // memory would kill the process.
         let end = (self.parts * BYTES_AT_ONCE) as u64;
         file.write_all_at(&vec![0; BYTES_AT_ONCE], end)?;
         self.show_next(file)
     }
 
+    /// Maps the next part of the file, and sorts its rows into used and free ones.
     fn show_next(&mut self, file: &File) -> io::Result<()> {
         let from = (self.parts * BYTES_AT_ONCE) as u64;
         let part = Arc::new(SharedCells::show(file, from, ROWS_AT_ONCE * ROW)?);
@@ -206,10 +213,12 @@ impl Row {
         self.cell(PARTITION).store(i64::from(partition) + 1, Ordering::Relaxed);
     }
 
+    /// Frees the row in the file.
     fn disown(&self) {
         self.cell(PARTITION).store(0, Ordering::Relaxed);
     }
 
+    /// Marks the extent as unknown. The row still belongs to its log.
     fn forget(&self) {
         self.cell(END).store(UNKNOWN, Ordering::Relaxed);
     }
@@ -252,6 +261,7 @@ impl OwnExtent {
         self.row.forget();
     }
 
+    /// Sets the whole extent. The end offset is stored last, because it makes an unknown extent valid again.
     pub fn tell(&self, extent: Extent) {
         self.row.cell(BYTES).store(extent.bytes as i64, Ordering::Relaxed);
         self.row.cell(ABORTED).store(extent.aborted as i64, Ordering::Relaxed);

@@ -1,14 +1,15 @@
 //! Finds out whether a follower has missed something that compaction has already removed from the leader's log.
 //!
-//! Tombstones and transaction markers are kept only for `delete.retention.ms`. A follower that was away for longer still
-//! has the records that they ended. If it just continued, deleted keys and aborted records would return when it leads.
+//! Tombstones and transaction markers are kept only for `delete.retention.ms`. A follower that was away for longer
+//! still has the records that they ended. If it just continued, deleted keys and aborted records would return when it
+//! leads.
 
 use crate::log::replica::Log;
 use ottla_base::record::batch::batches;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::Timestamp;
 
-/// What is missing in fetched records that a log needs, because it ends records that the log already has.
+/// Whether fetched batches lack tombstones or markers that this follower needs for records that it already has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missed {
     Nothing,

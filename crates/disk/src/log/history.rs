@@ -26,7 +26,8 @@ pub struct Load<'a> {
     pub warnings: &'a mut Vec<String>,
 }
 
-/// How many bytes before a snapshot are searched for earlier batches. The next step is tried only if the one before was not enough.
+/// How many bytes before a snapshot are searched for earlier batches. The next step is tried only if the one before was
+/// not enough.
 const LOOK_BACK: [u64; 3] = [64 << 10, 512 << 10, 8 << 20];
 /// Producers that wrote nothing in the last 10 minutes before the stop are not retrying any more.
 const RECENT_MS: i64 = 600_000;
@@ -89,6 +90,7 @@ impl Load<'_> {
             .take_while(move |segment| segment.base_offset < until)
     }
 
+    /// The newest readable snapshot between `oldest` and `until`, with its offset. Damaged ones on the way are removed.
     fn latest(&mut self, snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<Option<(Producers, Offset)>> {
         let oldest = self.oldest;
         for (offset, path) in snapshots

@@ -1,4 +1,5 @@
-//! Lists the files in a partition's folder. After a crash, it also removes leftovers, and completes a compaction whose result was already written.
+//! Lists the files in a partition's folder. After a crash, it also removes leftovers, and completes a compaction whose
+//! result was already written.
 
 use crate::storage::folder::{Folder, file_name, parse_file_name};
 use crate::storage::replace::{remove_if_there, sync_folder};
@@ -26,16 +27,20 @@ pub struct Inventory {
     /// Segments that have a `.log` file.
     pub segments: BTreeMap<Offset, Files>,
     pub snapshots: BTreeMap<Offset, PathBuf>,
+    /// Whether `leader-epoch-checkpoint` exists.
     pub has_epochs: bool,
     /// Whether an earlier start ended before it had checked the open transactions.
     pub is_unchecked: bool,
-    /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion was under way.
+    /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion
+    /// was under way.
     missing: Vec<Offset>,
     /// Files with names that neither Kafka nor Ottla uses.
     pub strange: Vec<String>,
 }
 
 impl Inventory {
+    /// Lists the folder, and changes it: `.deleted` and `.cleaned` files and indexes without a `.log` file are removed,
+    /// and `.swap` files are put in place.
     pub fn take(folder: &Folder) -> io::Result<Inventory> {
         let path = folder.path();
         let mut leftovers = Leftovers::default();
@@ -151,7 +156,8 @@ impl Inventory {
         }
         // Otherwise a power failure could bring the old segments back, next to the compacted one.
         sync_folder(path)?;
-        // The `.log` file is renamed first. Otherwise the other files would look like leftovers of the old segments after another crash.
+        // The `.log` file is renamed first. Otherwise the other files would look like leftovers of the old segments
+        // after another crash.
         for kind in SWAPPABLE {
             for (_, from) in swapped.iter().filter(|(found, _)| *found == kind) {
                 crash_point::reached();
@@ -175,9 +181,9 @@ struct Leftovers {
 }
 
 impl Leftovers {
-    /// Discards a compaction that did not finish writing. As long as any file still has the suffix `.cleaned`, the original segments are untouched. By
-    /// Kafka's rule this also holds for `.swap` files with the same or a higher base offset. These are removed first, so that the next start decides the same
-    /// after another crash.
+    /// Discards a compaction that did not finish writing. As long as any file still has the suffix `.cleaned`, the
+    /// original segments are untouched. By Kafka's rule this also holds for `.swap` files with the same or a higher
+    /// base offset. These are removed first, so that the next start decides the same after another crash.
     fn remove_unfinished(&mut self) -> io::Result<()> {
         let Some(first) = self.cleaned.iter().map(|(base, _)| *base).min() else {
             return Ok(());
@@ -192,6 +198,7 @@ impl Leftovers {
     }
 }
 
+/// The files that compaction writes for a segment, in the order in which they are renamed.
 const SWAPPABLE: [&str; 4] = [folder::LOG, folder::INDEX, folder::TIME_INDEX, folder::TXN_INDEX];
 
 /// Snapshots of the metadata log are in its folder, too: `<offset>-<epoch>.checkpoint`, and unfinished ones.
@@ -199,6 +206,7 @@ fn is_raft_snapshot(name: &str) -> bool {
     name.contains(".checkpoint") || name.ends_with(".tmp")
 }
 
+/// The offset after the last batch in a `.log` file. It tells which old segments a `.swap` file replaces.
 fn end_of(path: &Path, base: Offset) -> io::Result<Offset> {
     let file = File::open(path)?;
     let mut scan = Scan::new(&file, 0, file.metadata()?.len(), base, LARGE_WINDOW);

@@ -1,5 +1,5 @@
-//! Periodic work on all logs: retention, flushes and checkpoints. These are plain functions; `chores/housekeeping.rs` decides when they run, and on which
-//! thread.
+//! Periodic work on all logs: retention, flushes and checkpoints. These are plain functions; `chores/housekeeping.rs`
+//! decides when they run, and on which thread.
 
 use crate::log::dir::{Dir, METADATA_TOPIC};
 use crate::log::dirs::{Hosted, LogDirs};
@@ -30,8 +30,8 @@ const KEPT: [(&str, OffsetOf); 3] = [
     (checkpoint::LOG_STARTS, |hosted| hosted.log.start_within_segment()),
 ];
 
-/// Key of the extra entry in `CLOSED_SIZES` and `CLOSED_LISTS` that holds the broker epoch of the shutdown. If Kafka has used the dir since, the epoch does
-/// not match, and the numbers are ignored.
+/// Key of the extra entry in `CLOSED_SIZES` and `CLOSED_LISTS` that holds the broker epoch of the shutdown. If Kafka
+/// has used the dir since, the epoch does not match, and the numbers are ignored.
 pub(super) fn stop_key() -> TopicPartition {
     (METADATA_TOPIC.to_string(), 0)
 }
@@ -68,7 +68,7 @@ impl LogDirs {
         self.all().iter().for_each(|hosted| hosted.log.expire_producers(now));
     }
 
-    /// Flushes all logs in which transactions have ended.
+    /// Flushes all logs in which transactions have ended, so that their markers survive a power failure.
     pub fn flush_markers(&self, now: Timestamp) {
         let mut logs = self.all();
         logs.retain(|hosted| hosted.log.saw_transactions());
@@ -95,8 +95,8 @@ impl LogDirs {
         self.checkpoint(&KEPT[2])
     }
 
-    /// Writes the checkpoint of log start offsets immediately, so that deleted records do not reappear after a crash. If a dir cannot be written to, the next
-    /// round of housekeeping takes it offline.
+    /// Writes the checkpoint of log start offsets immediately, so that deleted records do not reappear after a crash.
+    /// If a dir cannot be written to, the next round of housekeeping takes it offline.
     pub fn keep_log_starts(&self) -> io::Result<()> {
         self.write_offsets(KEPT[2].1, |dir, offsets| dir.write_checkpoint(KEPT[2].0, offsets))
             .into_iter()
@@ -120,8 +120,8 @@ impl LogDirs {
         self.each(|hosted| hosted.log.guarded(hosted.log.delete_expired_files(now).map(|_| ())))
     }
 
-    /// Call this when the wall clock was set. Times in memory are moved by the same step. Otherwise deletions would be delayed, or all producers would expire
-    /// at once.
+    /// Call this when the wall clock was set. Times in memory are moved by the same step. Otherwise deletions would be
+    /// delayed, or all producers would expire at once.
     pub fn clock_was_set(&self, step: ClockStep) {
         let later = |(due, _): &mut (Timestamp, _)| *due = step.due(*due);
         // The lock on the table is released at the end of this statement, because `all` needs it.
@@ -139,7 +139,8 @@ impl LogDirs {
         self.each(|hosted| hosted.log.usable())
     }
 
-    /// Clean shutdown: closes all logs, writes the checkpoints, then the marker of the clean shutdown, and removes the lock files.
+    /// Clean shutdown: closes all logs, writes the checkpoints, then the marker of the clean shutdown, and removes the
+    /// lock files.
     pub fn close_clean(&self, broker_epoch: i64, threads_per_dir: usize, now: Timestamp) -> Vec<FailedDir> {
         let mut all = self.all();
         all.extend(self.table().copies.iter().cloned());
@@ -199,8 +200,8 @@ impl LogDirs {
             .collect()
     }
 
-    /// Collects one number of each log and calls `write` for each log dir. Only one thread does this at a time, so that old numbers never overwrite newer
-    /// ones.
+    /// Collects one number of each log and calls `write` for each log dir. Only one thread does this at a time, so that
+    /// old numbers never overwrite newer ones.
     fn write_offsets(
         &self,
         offset: OffsetOf,

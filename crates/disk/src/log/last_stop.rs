@@ -1,11 +1,13 @@
-//! How the last process left a log dir: after a clean shutdown, after a crash that lost nothing, or after a crash that may have lost records.
+//! How the last process left a log dir: after a clean shutdown, after a crash that lost nothing, or after a crash that
+//! may have lost records.
 //!
-//! Kafka assumes that every crash may have lost records, and does not elect such a replica as leader (KIP-966). But if only the process died, the page cache
-//! still holds everything that it wrote, until the disk is mounted again. So a broker stores its incarnation id and the current mount in `.ottla_running`
-//! before it registers. Kafka ignores that file.
+//! Kafka assumes that every crash may have lost records, and does not elect such a replica as leader (KIP-966). But if
+//! only the process died, the page cache still holds everything that it wrote, until the disk is mounted again. So a
+//! broker stores its incarnation id and the current mount in `.ottla_running` before it registers. Kafka ignores that
+//! file.
 //!
-//! A folder that was copied from a running broker and restored later must not pass for the original, because its records are old. So the file also holds the
-//! inode and the change time of the lock file, which no copy shares.
+//! A folder that was copied from a running broker and restored later must not pass for the original, because its
+//! records are old. So the file also holds the inode and the change time of the lock file, which no copy shares.
 
 use crate::storage::replace::{read_small, remove_if_there, replace, sync_folder};
 use ottla_base::system;
@@ -14,11 +16,14 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+/// Kafka's marker of a clean shutdown. It contains the broker epoch as JSON.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+/// Its first line identifies the mount and the lock file. Each further line is an incarnation id.
 const RUNNING: &str = ".ottla_running";
 pub(super) const LOCK: &str = ".lock";
 
-/// How many earlier incarnation ids are kept. The controller knows only one of them: a start that crashes before it registers adds an id, too.
+/// How many earlier incarnation ids are kept. The controller knows only one of them: a start that crashes before it
+/// registers adds an id, too.
 const REMEMBERED: usize = 16;
 
 /// How the last broker process that used this log dir ended.
@@ -36,6 +41,7 @@ pub struct LastStop {
     pub known_here: bool,
 }
 
+/// Reads both marker files. Call it before this process changes them.
 pub fn read(folder: &Path) -> io::Result<LastStop> {
     let clean = text_of(&folder.join(CLEAN_SHUTDOWN))?;
     let running = text_of(&folder.join(RUNNING))?;
@@ -43,8 +49,8 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     let running = running.unwrap_or_default();
     let (origin, incarnations) = running.split_once('\n').unwrap_or_default();
     let is_same_mount = origin_of(folder).is_some_and(|own| own == origin);
-    // A clean shutdown has flushed everything, so nothing is lost then either. The ids are still needed: if the broker is killed before it registers again,
-    // the controller still knows one of them.
+    // A clean shutdown has flushed everything, so nothing is lost then either. The ids are still needed: if the broker
+    // is killed before it registers again, the controller still knows one of them.
     let is_intact = is_same_mount || clean.is_some();
     let incarnations = incarnations.lines().filter_map(Uuid::parse);
     Ok(LastStop {
@@ -56,8 +62,8 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     })
 }
 
-/// Identifies the mount and the lock file of this folder. The lock file is created at the start and never written to, so its inode and change time differ
-/// only if the folder was restored from a copy.
+/// Identifies the mount and the lock file of this folder. The lock file is created at the start and never written to,
+/// so its inode and change time differ only if the folder was restored from a copy.
 fn origin_of(folder: &Path) -> Option<String> {
     let mount = system::mount_id(folder)?;
     let lock = std::fs::metadata(folder.join(LOCK)).ok();
@@ -65,8 +71,8 @@ fn origin_of(folder: &Path) -> Option<String> {
     Some(format!("{mount} {}", lock.unwrap_or_default()))
 }
 
-/// Removes the marker of a clean shutdown, and flushes the removal. If the marker came back after a power failure, the next start would trust files that it
-/// has to check.
+/// Removes the marker of a clean shutdown, and flushes the removal. If the marker came back after a power failure, the
+/// next start would trust files that it has to check.
 pub fn forget_clean(folder: &Path) -> io::Result<()> {
     remove_if_there(&folder.join(CLEAN_SHUTDOWN))?;
     sync_folder(folder)
@@ -90,7 +96,8 @@ pub fn write_running(folder: &Path, intact: &[Uuid], incarnation: Uuid) -> io::R
 
 /// Called after a disk error: the disk may have lost data that the page cache still holds.
 pub fn forget_running(folder: &Path) {
-    // If the file cannot be removed either, the disk must be mounted again before it can be used, and the next start notices the new mount.
+    // If the file cannot be removed either, the disk must be mounted again before it can be used, and the next start
+    // notices the new mount.
     let _ = remove_if_there(&folder.join(RUNNING));
 }
 

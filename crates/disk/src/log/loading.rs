@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// What the cluster metadata says about the folders that were found.
 pub trait Catalogue: Sync {
-    /// The topic id, if the metadata assigns this partition to this broker. `found` is the id in the folder's `partition.metadata`, if that file is readable.
+    /// The topic id, if the metadata assigns this partition to this broker. `found` is the id in the folder's
+    /// `partition.metadata`, if that file is readable.
     fn topic_id(&self, topic: &str, partition: PartitionId, found: Option<Uuid>) -> Option<Uuid>;
     fn settings(&self, topic: &str) -> Arc<LogSettings>;
     /// Whether other brokers have replicas of this partition.
@@ -52,7 +53,9 @@ pub struct LoadReport {
     pub doubtful: Vec<(Uuid, PartitionId)>,
     /// For logs with missing or damaged records: the offset up to which they are complete, by folder.
     whole_to: HashMap<PathBuf, Offset>,
+    /// Bytes whose checksums were verified, in all logs together.
     pub recovered_bytes: u64,
+    /// Bytes of incomplete writes that were cut off, in all logs together.
     pub cut_bytes: u64,
     pub warnings: Vec<String>,
 }
@@ -138,8 +141,9 @@ impl LogDirs {
         report
     }
 
-    /// Partitions that had records in this dir when the last process ended, but whose folder is missing. They are remembered until `settle_losses`. `folders`
-    /// lists all folders that were found, even those of an older topic of the same name.
+    /// Partitions that had records in this dir when the last process ended, but whose folder is missing. They are
+    /// remembered until `settle_losses`. `folders` lists all folders that were found, even those of an older topic of
+    /// the same name.
     fn lost_folders(
         &self,
         dir: &Dir,
@@ -147,7 +151,8 @@ impl LogDirs {
         catalogue: &dyn Catalogue,
     ) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
         let mut lost = dir.extents.unclaimed();
-        // After a kill, the checkpoints may still name a deleted topic. If a new topic of that name has no folder yet, it would wrongly count as lost.
+        // After a kill, the checkpoints may still name a deleted topic. If a new topic of that name has no folder yet,
+        // it would wrongly count as lost.
         let checkpoints_tell = dir.last_stop.clean || !dir.extents.is_intact();
         let known = if checkpoints_tell {
             dir.known_logs()
@@ -203,6 +208,7 @@ impl LogDirs {
         found.map(|entry| entry.path())
     }
 
+    /// Reads the checkpoints of a dir, removes its marker of a clean shutdown, and returns the folders to open.
     fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<Vec<FoundFolder>> {
         let checkpoints = Arc::new(Checkpoints {
             recovery_points: dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?,
@@ -254,6 +260,7 @@ impl LogDirs {
         Ok(found)
     }
 
+    /// Opens one folder, and enters the log or the failure in the table and in the report.
     fn load_one(&self, found: &FoundFolder, catalogue: &dyn Catalogue, report: &Mutex<LoadReport>, now: Timestamp) {
         let path = found.dir.path().join(&found.name);
         let opened = self.open_one(found, &path, catalogue, now);
@@ -317,8 +324,8 @@ impl LogDirs {
         }
     }
 
-    /// Adds a log to the table. A crash during a move can leave two logs of the same partition. The one that is complete up to the higher offset stays, the
-    /// other one is returned.
+    /// Adds a log to the table. A crash during a move can leave two logs of the same partition. The one that is
+    /// complete up to the higher offset stays, the other one is returned.
     fn adopt(&self, hosted: Hosted, whole_to: &HashMap<PathBuf, Offset>) -> Option<Hosted> {
         let end_of = |log: &Log| whole_to.get(&*log.path()).copied().unwrap_or(log.end_offset());
         let end = end_of(&hosted.log);
@@ -330,6 +337,8 @@ impl LogDirs {
         }
     }
 
+    /// Closes a log and renames its folder to `-stray`, which keeps the records for an administrator. `None` if the
+    /// rename fails.
     pub(super) fn set_aside(&self, hosted: &Hosted) -> Option<PathBuf> {
         let log = &hosted.log;
         log.retire();
@@ -338,6 +347,7 @@ impl LogDirs {
         log.rename_folder(target.clone()).ok().map(|()| target)
     }
 
+    /// Opens a folder, or renames it to `-stray` if the metadata does not assign it to this broker with this topic id.
     fn open_one(
         &self,
         found: &FoundFolder,
@@ -372,7 +382,8 @@ impl LogDirs {
         };
         let topic_partition: (&str, PartitionId) = (&found.topic, found.partition);
         let place = || self.place(&found.dir, found.name.clone(), topic_partition, topic_id);
-        // A copy that may lack records is made anew. The original log still exists, and nothing would detect the gap later.
+        // A copy that may lack records is made anew. The original log still exists, and nothing would detect the gap
+        // later.
         let begin_again = || {
             std::fs::remove_dir_all(path)?;
             let log = Log::create_at(place(), catalogue.settings(&found.topic), 0, now)?;
@@ -393,7 +404,8 @@ impl LogDirs {
     }
 }
 
-/// Reads a checkpoint that is written at a clean shutdown. Empty if the last stop was not clean, or if it was a shutdown of Kafka.
+/// Reads a checkpoint that is written at a clean shutdown. Empty if the last stop was not clean, or if it was a
+/// shutdown of Kafka.
 fn at_clean_stop(dir: &Dir, name: &'static str) -> io::Result<Offsets> {
     // An unreadable file counts as a missing one, without a warning, because the file only saves work.
     let sizes = dir.checkpoint(name, &mut Vec::new())?;

@@ -1,7 +1,7 @@
 //! A file in each log dir that lists the replicas that have lost records, until they have copied them again.
 //!
-//! The start that notices a loss creates the missing folder again, or truncates the damaged log. Without this file, the next start would find a shorter log
-//! without any fault, and the replica could be elected as leader.
+//! The start that notices a loss creates the missing folder again, or truncates the damaged log. Without this file, the
+//! next start would find a shorter log without any fault, and the replica could be elected as leader.
 
 use crate::storage::replace::{read_small, remove_if_there, replace};
 use ottla_base::types::{PartitionId, Uuid};

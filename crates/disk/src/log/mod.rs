@@ -1,6 +1,16 @@
 //! The log of a replica, with appends, reads, retention, compaction and recovery, and the log dirs that hold the logs.
 //!
-//! All functions are synchronous and may block on disk access. A writer holds a lock for a short time; readers do not wait for it.
+//! All functions are synchronous and may block on disk access. A writer holds a lock for a short time; readers do not
+//! wait for it.
+//!
+//! Begin with `replica`, which defines `Log`. The other files add methods to it:
+//! - `append`, `read`, `times`, `truncate` and `durable` serve requests and flush.
+//! - `producers`, `verification` and `epochs` have the state that appends are checked against.
+//! - `retention` and `cleaner` remove old records.
+//! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
+//! - `last_stop`, `extents` and `losses` find out whether records were lost while the broker was down.
+//!
+//! `dirs` defines `LogDirs`, which has all logs of a broker. `loading`, `keeping` and `moving` add to that.
 
 mod append;
 mod cleaner;

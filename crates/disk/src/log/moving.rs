@@ -1,7 +1,11 @@
 //! Moves a log to another log dir: a copy is filled there, and replaces the log once it has caught up.
 //!
-//! Clients can cancel or change a move at any time, and logs can be deleted or fail. So the code checks after each disk access that the move is still wanted.
-//! Code that takes a log or a copy out of the table is responsible for its folder.
+//! Clients can cancel or change a move at any time, and logs can be deleted or fail. So the code checks after each disk
+//! access that the move is still wanted. Code that takes a log or a copy out of the table is responsible for its
+//! folder.
+//!
+//! A move (KIP-113) starts with `begin_move`. The caller repeats `copy_some` until the copy has caught up, and then
+//! calls `take_place` and `finish_move`.
 
 use crate::log::dir::{Dir, FUTURE, FolderName};
 use crate::log::dirs::{Hosted, LogDirs};
@@ -25,14 +29,15 @@ pub struct Move {
 /// Progress of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copied {
+    /// This many bytes were copied, and more may follow.
     Bytes(u32),
     /// The copy has all records that the log has right now.
     CaughtUp,
 }
 
 impl LogDirs {
-    /// Starts to copy a log to `target`, and gives up any copy to another dir. If the log is already in `target`, it stays there. If the log does not exist
-    /// yet, it will be created in `target`.
+    /// Starts to copy a log to `target`, and gives up any copy to another dir. If the log is already in `target`, it
+    /// stays there. If the log does not exist yet, it will be created in `target`.
     pub fn begin_move(
         &self,
         (topic, partition): (&str, PartitionId),
@@ -116,8 +121,8 @@ impl LogDirs {
     pub(super) fn resume_moves(&self) {
         for Move { log, copy } in self.moves() {
             log.log.copy_begins();
-            // The log may have been truncated just before the stop, and the copy not yet. Equal epochs at the same offset
-            // prove that everything before it is equal, too.
+            // The log may have been truncated just before the stop, and the copy not yet. Equal epochs at the same
+            // offset prove that everything before it is equal, too.
             let last = copy.log.end_offset() - 1;
             if last >= log.log.end_offset() || copy.log.epoch_at(last) != log.log.epoch_at(last) {
                 log.log.note_cut(copy.log.log_start());
@@ -172,8 +177,8 @@ impl LogDirs {
         self.doom(copy, now).map(|()| true)
     }
 
-    /// Copies the next `max_bytes`, up to the high watermark. The copy is flushed only at the end of the move: during a flush, more records would arrive than
-    /// may be missing for `take_place`.
+    /// Copies the next `max_bytes`, up to the high watermark. The copy is flushed only at the end of the move: during a
+    /// flush, more records would arrive than may be missing for `take_place`.
     pub fn copy_some(&self, moving: &Move, max_bytes: u32, now: Timestamp) -> Result<Copied, Rejection> {
         let (log, copy) = (&moving.log.log, &moving.copy.log);
         follow_cut(log, copy, now)?;
@@ -193,8 +198,8 @@ impl LogDirs {
         Ok(Copied::CaughtUp)
     }
 
-    /// Replaces the log with its copy, if little is missing and the move is still wanted. The caller must block appends to the partition meanwhile, and call
-    /// `finish_move` afterwards.
+    /// Replaces the log with its copy, if little is missing and the move is still wanted. The caller must block appends
+    /// to the partition meanwhile, and call `finish_move` afterwards.
     pub fn take_place(&self, moving: &Move, now: Timestamp) -> Result<bool, Rejection> {
         let (log, copy) = (&moving.log.log, &moving.copy.log);
         follow_cut(log, copy, now)?;
@@ -248,7 +253,8 @@ fn more_doubtful(log: &Log, copy: &Log) -> Option<Offset> {
     copy.doubtful_from().is_none_or(|known| known > from).then_some(from)
 }
 
-/// Truncates the copy if the log was truncated meanwhile. That happens on a follower whose leader does not have these records.
+/// Truncates the copy if the log was truncated meanwhile. That happens on a follower whose leader does not have these
+/// records.
 fn follow_cut(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Rejection> {
     match log.take_cut() {
         Offset::MAX => Ok(()),
@@ -260,6 +266,8 @@ fn follow_cut(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Rejection> {
 fn copy_piece(log: &Log, copy: &Log, max_bytes: u32, upto: Offset, now: Timestamp) -> Result<u32, Rejection> {
     let slice = match log.read(copy.end_offset(), max_bytes, true, upto) {
         Ok(slice) => slice,
+        // The log no longer has the offset at which the copy ends, for example because of retention. The copy begins
+        // anew.
         Err(ReadError::OutOfRange { log_start, .. }) => {
             copy.truncate_fully_and_start_at(log_start, now)?;
             return copy_piece(log, copy, max_bytes, upto, now);

@@ -1,10 +1,11 @@
 //! Opens a log: quickly after a clean shutdown, with a full check of the latest segments after a crash.
 //!
-//! Only the `.log` files hold data that cannot be derived. Any other file that is missing or damaged is rebuilt from them.
+//! Only the `.log` files hold data that cannot be derived. Any other file that is missing or damaged is rebuilt from
+//! them.
 //!
-//! Opening never truncates records below the recovery point and never reuses their offsets, because other replicas may not have these records. But a replica
-//! must not claim more than it can prove. If records are missing or damaged, the log is marked as doubtful from there on, and is copied again once another
-//! replica leads (`Log::copy_again`).
+//! Opening never truncates records below the recovery point and never reuses their offsets, because other replicas may
+//! not have these records. But a replica must not claim more than it can prove. If records are missing or damaged, the
+//! log is marked as doubtful from there on, and is copied again once another replica leads (`Log::copy_again`).
 
 use crate::log::epochs::Epochs;
 use crate::log::extents::Extent;
@@ -37,7 +38,8 @@ pub struct OpenHow {
     /// The log start offset that DeleteRecords has set, or 0.
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// Whether the partition has other replicas. Only then is it useful to look for losses, because the records can be copied again.
+    /// Whether the partition has other replicas. Only then is it useful to look for losses, because the records can be
+    /// copied again.
     pub replicated: bool,
     /// The least that the log contained when the last process ended; `None` if unknown.
     pub extent_at_stop: Option<Extent>,
@@ -61,12 +63,15 @@ pub struct OpenReport {
     pub warnings: Vec<String>,
 }
 
-/// A range of bytes that holds no valid batch but is followed by valid ones. It stays in the file, and reads of it fail.
+/// A range of bytes that holds no valid batch but is followed by valid ones. It stays in the file, and reads of it
+/// fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damaged {
     pub file: PathBuf,
+    /// This and `to` are positions in the file; `to` is exclusive.
     pub from: u64,
     pub to: u64,
+    /// The lost records had offsets from here up to, but not including, `next_offset`.
     pub first_offset: Offset,
     pub next_offset: Offset,
 }
@@ -153,7 +158,8 @@ impl Opening<'_> {
         }
     }
 
-    /// Checks that the folder belongs to the expected topic id. The metadata log is authoritative; `partition.metadata` only repeats it.
+    /// Checks that the folder belongs to the expected topic id. The metadata log is authoritative; `partition.metadata`
+    /// only repeats it.
     fn identity(&mut self, fresh: bool) -> io::Result<()> {
         let path = self.folder.named(folder::METADATA);
         match partition_metadata::read(&path)? {
@@ -165,7 +171,8 @@ impl Opening<'_> {
             partition_metadata::Read::Missing | partition_metadata::Read::Noise => {
                 // A folder without segments was created just now, so a missing file is no surprise.
                 if !fresh {
-                    // Nothing proves that these records belong to this topic and not to an earlier one of the same name.
+                    // Nothing proves that these records belong to this topic and not to an earlier one of the same
+                    // name.
                     self.doubt(self.how.log_start)?;
                     self.warn("partition.metadata was missing or unreadable and is written anew".into());
                 }
@@ -175,6 +182,9 @@ impl Opening<'_> {
         }
     }
 
+    /// The steps of opening, in order: read the epochs and the segments, find the first segment that cannot be trusted,
+    /// rebuild the producer state up to there, recover the rest, and repair the files that are derived from the
+    /// batches.
     fn begin(&mut self, mut inventory: Inventory) -> io::Result<Beginning> {
         let mut epochs;
         (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
@@ -230,12 +240,14 @@ impl Opening<'_> {
         self.how.extent_at_stop.is_some_and(|had| bytes < had.bytes)
     }
 
-    /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as proof.
+    /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as
+    /// proof.
     fn is_whole(&self, bytes: u64) -> bool {
         self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
     }
 
-    /// Marks the log as doubtful from an offset on. This is stored before any file is repaired, so that a crash during the repair does not hide the loss.
+    /// Marks the log as doubtful from an offset on. This is stored before any file is repaired, so that a crash during
+    /// the repair does not hide the loss.
     fn doubt(&mut self, from: Offset) -> io::Result<()> {
         if !self.how.replicated || self.doubtful.is_some_and(|known| known <= from) {
             return Ok(());
@@ -254,12 +266,14 @@ impl Opening<'_> {
         Ok(())
     }
 
+    /// Marks the log as doubtful if whole segments have disappeared.
     fn look_for_missing_segments(&mut self, inventory: &Inventory, epochs: &Epochs) -> io::Result<()> {
         if !self.how.replicated || self.is_whole(inventory.bytes()) {
             return Ok(());
         }
         let first = inventory.segments.keys().next().copied();
-        // Deleting the first segments always moves the start of the first epoch beforehand, so a later first segment means a loss.
+        // Deleting the first segments always moves the start of the first epoch beforehand, so a later first segment
+        // means a loss.
         let begins = epochs.entries().first().map_or(0, |first| first.start);
         let lacks_beginning = first.is_none_or(|first| first > begins.max(self.how.log_start));
         let missing = if lacks_beginning {
@@ -274,6 +288,7 @@ impl Opening<'_> {
         Ok(())
     }
 
+    /// Determines the log start offset, and brings the high watermark and the recovery point into the range of the log.
     fn finish(
         &mut self,
         mut segments: Vec<Arc<Segment>>,
@@ -285,7 +300,8 @@ impl Opening<'_> {
         let by_epochs = self.start_by_epochs(&segments, &epochs)?;
         let log_start = by_epochs.unwrap_or(base.max(self.how.log_start));
         if log_start > end_offset {
-            // The log start offset is only moved past records that were deleted on purpose, so the remaining ones can go.
+            // The log start offset is only moved past records that were deleted on purpose, so the remaining ones can
+            // go.
             for segment in &segments {
                 segment.remove()?;
             }
@@ -315,8 +331,8 @@ impl Opening<'_> {
 
     /// The start of the first leader epoch, if DeleteRecords has moved it beyond the checkpoint of log start offsets.
     ///
-    /// It means nothing in two cases. If no record lies before it, it is only the first record that compaction has left.
-    /// If the epochs were rebuilt, it is only the first batch that can still be read.
+    /// It means nothing in two cases. If no record lies before it, it is only the first record that compaction has
+    /// left. If the epochs were rebuilt, it is only the first batch that can still be read.
     fn start_by_epochs(&self, segments: &[Arc<Segment>], epochs: &Epochs) -> io::Result<Option<Offset>> {
         let base = segments.first().map_or(0, |first| first.base_offset);
         let start = epochs.entries().first().map_or(0, |entry| entry.start);
@@ -347,8 +363,9 @@ impl Opening<'_> {
         let doubtful = self
             .doubtful
             .filter(|_| self.how.replicated && holds(Rule::CopyDoubtful))?;
-        // The lost part of an old segment may have held tombstones and transaction markers that other replicas have compacted away since. If only that part
-        // was copied, deleted keys and aborted records would reappear on this replica.
+        // The lost part of an old segment may have held tombstones and transaction markers that other replicas have
+        // compacted away since. If only that part was copied, deleted keys and aborted records would reappear on this
+        // replica.
         let is_old = self.settings.batches.compacted && doubtful < self.how.recovery_point;
         // Starts at the log start offset, not at the first remaining segment, because earlier segments may be missing.
         let from = if is_old { self.how.log_start } else { end_offset };
@@ -369,6 +386,8 @@ impl Opening<'_> {
         Ok(segments)
     }
 
+    /// Takes over the files of one segment. Implausible indexes are rebuilt or ignored, and a suspect transaction index
+    /// is noted for `mend_txn_indexes`.
     fn segment(&mut self, base: Offset, files: &Files) -> io::Result<Segment> {
         let size = files.log.unwrap_or(0);
         let segment = Segment::new(self.folder, base, size, &self.place.pool);
@@ -376,7 +395,8 @@ impl Opening<'_> {
             segment.index.file.adopt(files.index.unwrap_or(0)),
             segment.time_index.file.adopt(files.time_index.unwrap_or(0)),
         ];
-        // A short segment may have no index entries, whatever the interval is. 16 intervals are certainly enough for one.
+        // A short segment may have no index entries, whatever the interval is. 16 intervals are certainly enough for
+        // one.
         let enough = u64::from(self.settings.index_interval_bytes.max(4096)).saturating_mul(16);
         let lost = size > enough && (segment.index.file.count() == 0 || segment.time_index.file.count() == 0);
         let sealed_size = size > 0 && self.how.clean;
@@ -389,7 +409,8 @@ impl Opening<'_> {
             segment.index.file.adopt(0);
             segment.time_index.file.adopt(0);
         }
-        // A missing transaction index usually means that the segment has no aborted transactions. But if the offset index is missing, too, both may be lost.
+        // A missing transaction index usually means that the segment has no aborted transactions. But if the offset
+        // index is missing, too, both may be lost.
         let is_lost = size > 0 && files.index.is_none() && files.txn_index.is_none();
         if is_lost || !segment.txn_index.file.adopt(files.txn_index.unwrap_or(0)) || segment.txn_index.all()?.is_none()
         {
@@ -422,7 +443,8 @@ impl Opening<'_> {
         }
     }
 
-    /// Index of the first segment whose checksums must be verified; `None` after a clean shutdown that left everything in order.
+    /// Index of the first segment whose checksums must be verified; `None` after a clean shutdown that left everything
+    /// in order.
     fn first_scanned(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
         let found = self.first_unsafe(segments)?;
         // The scan must also cover the doubtful part, which will be truncated and copied again.
@@ -430,6 +452,8 @@ impl Opening<'_> {
         Ok(found.into_iter().chain(doubtful).min())
     }
 
+    /// The segment at which the scan must begin: normally the one with the recovery point, or an earlier one if bytes
+    /// are missing.
     fn first_unsafe(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
         if self.how.replicated && self.has_shrunk(bytes_of(segments)) {
             return Ok(Some(0));
@@ -472,13 +496,15 @@ impl Opening<'_> {
         }
         match self.how.extent_at_stop {
             Some(_) => Ok(closed.base_offset),
-            // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses, even if that causes a needless copy.
+            // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
+            // even if that causes a needless copy.
             None if closed.size() == 0 || next.base_offset > self.how.recovery_point => Ok(next.base_offset),
             None => closed.indexed_end(),
         }
     }
 
-    /// End offset and latest leader epoch according to the last batch headers. `None` if the file holds anything but batches there.
+    /// End offset and latest leader epoch according to the last batch headers. `None` if the file holds anything but
+    /// batches there.
     fn clean_end(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<(Offset, LeaderEpoch)>> {
         let Some(last) = segments.last() else { return Ok(None) };
         let mut end = (last.base_offset, -1);
@@ -546,7 +572,8 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Rebuilds the transaction indexes that cannot be trusted. Without them, read_committed consumers would see aborted records.
+    /// Rebuilds the transaction indexes that cannot be trusted. Without them, read_committed consumers would see
+    /// aborted records.
     fn mend_txn_indexes(&mut self, segments: &[Arc<Segment>], snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<()> {
         let untrusted = std::mem::take(&mut self.untrusted_lists);
         for segment in segments
@@ -574,6 +601,7 @@ impl Opening<'_> {
         }
     }
 
+    /// The producer state at `until`, and the offset of the snapshot that it was built from.
     fn load(
         &mut self,
         segments: &[Arc<Segment>],
@@ -603,6 +631,8 @@ impl Opening<'_> {
         .producers(snapshots)
     }
 
+    /// Scans the segments from index `first` on, notes any loss, and only then repairs the files. Returns the log end
+    /// offset.
     fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
         let recovery_point = self.how.recovery_point;
         let scanned = recover::scan_all(segments, first, recovery_point, self.settings, replay)?;

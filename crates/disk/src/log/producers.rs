@@ -1,7 +1,7 @@
 //! State of a partition's idempotent and transactional producers.
 //!
-//! `check` changes nothing; `apply` updates the state once the batch is written. The five latest batches of each producer are remembered, because a client
-//! has at most five requests in flight and may retry any of them.
+//! `check` changes nothing; `apply` updates the state once the batch is written. The five latest batches of each
+//! producer are remembered, because a client has at most five requests in flight and may retry any of them.
 
 use crate::log::verification::{Proof, Verifications};
 use crate::storage::producer_snapshot::ProducerEntry;
@@ -25,7 +25,9 @@ const NO_SEQUENCE: i32 = -1;
 pub struct Remembered {
     pub last_sequence: i32,
     pub last_offset: Offset,
+    /// Last minus first offset. The sequence numbers span the same range.
     pub offset_delta: i32,
+    /// The largest timestamp of the batch. A retry gets it as its append time.
     pub timestamp: Timestamp,
 }
 
@@ -57,13 +59,19 @@ impl Remembered {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: ProducerEpoch,
+    /// The latest batches of the current epoch, oldest first.
     pub batches: VecDeque<Remembered>,
+    /// Timestamp of its last batch or marker.
     pub last_timestamp: Timestamp,
+    /// Coordinator epoch of its last marker; -1 if there was none. Markers with a lower one are refused.
     pub coordinator_epoch: i32,
+    /// First offset of its open transaction, if it has one.
     pub txn_first_offset: Option<Offset>,
-    /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if a snapshot does not tell.
+    /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if a snapshot does not
+    /// tell.
     pub last_marker: Option<Timestamp>,
-    /// Time of the last append by the broker's clock. Used for expiry, because clients can send records with any timestamp.
+    /// Time of the last append by the broker's clock. Used for expiry, because clients can send records with any
+    /// timestamp.
     pub last_append: Timestamp,
 }
 
@@ -88,6 +96,7 @@ impl Producer {
         self.batches.back().map_or(-1, |batch| batch.last_offset)
     }
 
+    /// Switches to this epoch. Sequence numbers start again in each epoch, so the remembered batches are dropped.
     fn in_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
@@ -108,6 +117,7 @@ impl Producer {
 pub enum Verdict {
     /// The batch was written before.
     Duplicate(Remembered),
+    /// The batch is new. Pass the change to `Producers::apply` after writing it.
     Fresh(Change),
 }
 
@@ -116,6 +126,7 @@ pub enum Verdict {
 pub struct Change {
     producer_id: ProducerId,
     producer: Producer,
+    /// First offset of the transaction that this batch begins, if it begins one.
     started: Option<Offset>,
     ended: Option<Ended>,
 }
@@ -131,11 +142,13 @@ struct Ended {
 /// By which rules a batch is checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Judge<'a> {
-    /// Who wrote the batch. `None` during replication and recovery, when the leader has already checked it.
+    /// The source of the batch. `None` during replication and recovery, when the leader has already checked it.
     pub origin: Option<Origin>,
-    /// For transaction markers: from transaction version 2 on, the marker's epoch must be greater than the producer's (KIP-890).
+    /// For transaction markers: from transaction version 2 on, the marker's epoch must be greater than the producer's
+    /// (KIP-890).
     pub transaction_version: i16,
-    /// For the first batch of a transaction: that the transaction may begin in this partition. For the marker of a hanging transaction: that it still hangs.
+    /// For the first batch of a transaction: that the transaction may begin in this partition. For the marker of a
+    /// hanging transaction: that it still hangs.
     pub proof: Proof,
     pub partition: &'a str,
     pub now: Timestamp,
@@ -147,7 +160,8 @@ pub struct Producers {
     known: HashMap<ProducerId, Producer>,
     /// Producer ids of the open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
-    /// Transactions that have ended, but whose marker is not below the high watermark yet. First offset to marker offset.
+    /// Transactions that have ended, but whose marker is not below the high watermark yet. First offset to marker
+    /// offset.
     unreplicated: BTreeMap<Offset, Offset>,
     /// Verifications of transactions that are about to begin (KIP-890).
     pub verifications: Verifications,
@@ -186,7 +200,8 @@ impl Producers {
             ended: None,
         };
         if header.is_control() {
-            // Compaction empties a marker once no records of its transaction are left. An older snapshot may still have that transaction as open.
+            // Compaction empties a marker once no records of its transaction are left. An older snapshot may still have
+            // that transaction as open.
             let emptied = EndMarker {
                 commit: true,
                 coordinator_epoch: change.producer.coordinator_epoch,
@@ -201,13 +216,15 @@ impl Producers {
         data(change, header, judge)
     }
 
-    /// Applies the result of `check` after the batch was written. Returns the entry for the transaction index if the batch aborted a transaction.
+    /// Applies the result of `check` after the batch was written. Returns the entry for the transaction index if the
+    /// batch aborted a transaction.
     pub fn apply(&mut self, change: Change) -> Option<AbortedTxn> {
         if let Some(first) = change.started {
             self.ongoing.insert(first, change.producer_id);
         }
         self.known.insert(change.producer_id, change.producer);
         let ended = change.ended?;
+        // The earliest open transaction of another producer becomes the last stable offset.
         let next_open = self
             .ongoing
             .iter()
@@ -238,6 +255,7 @@ impl Producers {
         }
     }
 
+    /// Forgets ended transactions whose markers are now committed, so that the last stable offset can pass them.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark);
     }
@@ -275,6 +293,7 @@ impl Producers {
         entries
     }
 
+    /// Restores the state from a snapshot. All producers count as active at `now` until `date_appends` corrects that.
     pub fn from_snapshot(entries: &[ProducerEntry], now: Timestamp) -> Producers {
         let mut producers = Producers::default();
         for entry in entries {
@@ -287,9 +306,9 @@ impl Producers {
         producers
     }
 
-    /// Estimates when each producer of a snapshot has last written, which the snapshot does not tell. Otherwise a broker
-    /// that restarts more often than `producer.id.expiration.ms` would never forget a producer. `written_by` returns a
-    /// time by which the record at an offset was in the log.
+    /// Estimates when each producer of a snapshot has last written, which the snapshot does not tell. Otherwise a
+    /// broker that restarts more often than `producer.id.expiration.ms` would never forget a producer. `written_by`
+    /// returns a time by which the record at an offset was in the log.
     pub fn date_appends(&mut self, mut written_by: impl FnMut(Offset) -> Timestamp) {
         for producer in self.known.values_mut() {
             let latest = written_by(producer.last_offset()).max(producer.last_timestamp);
@@ -297,8 +316,8 @@ impl Producers {
         }
     }
 
-    /// Whether a recently active producer has written more batches than are remembered, fewer than five. `recent_ms` counts back from the latest timestamp of
-    /// any producer.
+    /// Whether a recently active producer has fewer than five remembered batches although it has written more.
+    /// `recent_ms` counts back from the latest timestamp of any producer.
     pub fn wants_older(&self, recent_ms: i64) -> bool {
         let latest = self
             .known
@@ -316,7 +335,8 @@ impl Producers {
         })
     }
 
-    /// Adds batches that were written before a snapshot was taken. The snapshot holds only the last batch of each producer. `headers` begins with the oldest.
+    /// Adds batches that were written before a snapshot was taken. The snapshot holds only the last batch of each
+    /// producer. `headers` begins with the oldest.
     pub fn remember_older(&mut self, headers: &[BatchHeader]) {
         for header in headers.iter().rev() {
             let Some(producer) = self.known.get_mut(&header.producer_id) else {
@@ -333,9 +353,9 @@ impl Producers {
     }
 }
 
-/// The earlier batch that this one repeats. Only batches of the current transaction count. When librdkafka aborts, it drops records that it has sent but that
-/// were not acknowledged, and reuses their sequence numbers in the next transaction. Those new records would otherwise be acknowledged as duplicates and
-/// lost.
+/// The earlier batch that this one repeats. Only batches of the current transaction count. When librdkafka aborts, it
+/// drops records that it has sent but that were not acknowledged, and reuses their sequence numbers in the next
+/// transaction. Those new records would otherwise be acknowledged as duplicates and lost.
 fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<Remembered> {
     let since = if header.is_transactional() {
         producer.txn_first_offset?
@@ -352,6 +372,7 @@ fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<Remembered> {
         .flatten()
 }
 
+/// Checks a data batch. The first transactional one after a marker opens a transaction.
 fn data(mut change: Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<Verdict, Rejection> {
     let (epoch, offset) = (header.producer_epoch, header.base_offset);
     check_epoch(&change, epoch, offset, -1, judge)?;
@@ -380,6 +401,8 @@ fn data(mut change: Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<V
     Ok(Verdict::Fresh(change))
 }
 
+/// Checks a transaction marker. It is also accepted if no transaction is open, and then only updates the producer's
+/// state.
 fn end(mut change: Change, header: &BatchHeader, marker: EndMarker, judge: &Judge<'_>) -> Result<Verdict, Rejection> {
     let offset = header.base_offset;
     check_epoch(&change, header.producer_epoch, offset, judge.transaction_version, judge)?;
@@ -414,6 +437,7 @@ fn end(mut change: Change, header: &BatchHeader, marker: EndMarker, judge: &Judg
     Ok(Verdict::Fresh(change))
 }
 
+/// Refuses an outdated producer epoch. `version` is the transaction version of a marker, or -1 for a data batch.
 fn check_epoch(
     change: &Change,
     epoch: ProducerEpoch,
@@ -443,6 +467,7 @@ fn check_epoch(
     Err(Rejection::new(ErrorCode::InvalidProducerEpoch, message))
 }
 
+/// A batch must continue the producer's last sequence number, or begin at 0 in a new epoch.
 fn check_sequence(change: &Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<(), Rejection> {
     let (id, first, offset) = (change.producer_id, header.base_sequence, header.base_offset);
     let producer = &change.producer;

@@ -12,15 +12,17 @@ use ottla_schema::file_range::FileRange;
 use std::io;
 use std::sync::Arc;
 
-/// Result of a read: at least one complete batch, or nothing. If there are several batches, the last one may be incomplete.
+/// Result of a read: at least one complete batch, or nothing. If there are several batches, the last one may be
+/// incomplete.
 #[derive(Clone)]
 pub struct LogSlice {
     /// `None` if there are no records to read yet.
     pub range: Option<FileRange>,
     /// Base offset of the first batch, which may be below the requested offset.
     pub first_offset: Offset,
-    /// The log's segments at the time of the read; `range` belongs to one of them. Compaction may have replaced them since. The new segments have these
-    /// offsets at other positions, and may lack aborted transactions whose records are still in `range`.
+    /// The log's segments at the time of the read; `range` belongs to one of them. Compaction may have replaced them
+    /// since. The new segments have these offsets at other positions, and may lack aborted transactions whose records
+    /// are still in `range`.
     segments: Option<Segments>,
 }
 
@@ -92,8 +94,9 @@ impl From<SegmentError> for ReadError {
 }
 
 impl Log {
-    /// Reads batches below `up_to`, beginning with the one that holds `from`: at most `max_bytes`, and from a single segment. If the first batch is larger
-    /// than `max_bytes`, it is returned whole with `at_least_one`; otherwise the result is empty.
+    /// Reads batches below `up_to`, beginning with the one that holds `from`: at most `max_bytes`, and from a single
+    /// segment. If the first batch is larger than `max_bytes`, it is returned whole with `at_least_one`; otherwise the
+    /// result is empty.
     pub fn read(&self, from: Offset, max_bytes: u32, at_least_one: bool, up_to: Offset) -> Result<LogSlice, ReadError> {
         let nothing = LogSlice {
             range: None,
@@ -121,7 +124,8 @@ impl Log {
                 at_least_one,
             },
         ) {
-            // Retention may have removed the records meanwhile. It moves the log start offset before it removes any file.
+            // Retention may have removed the records meanwhile. It moves the log start offset before it removes any
+            // file.
             Err(_) | Ok(None) if from < self.log_start() => Err(ReadError::OutOfRange {
                 log_start: self.log_start(),
                 end: view.end,
@@ -130,6 +134,7 @@ impl Log {
         }
     }
 
+    /// Reads without any index if the tail knows both positions, which is the usual case for a consumer that keeps up.
     fn read_in_view(
         &self,
         from: Offset,
@@ -152,8 +157,9 @@ impl Log {
         self.read_by_index(from, up_to, view, budget)
     }
 
-    /// Aborted transactions that may have records in `slice`, which was read from offset `from`. As in Kafka, the range ends at the next entry of the sparse
-    /// offset index. Otherwise a consumer of a long log would get all later transactions with every fetch.
+    /// Aborted transactions that may have records in `slice`, which was read from offset `from`. As in Kafka, the range
+    /// ends at the next entry of the sparse offset index. Otherwise a consumer of a long log would get all later
+    /// transactions with every fetch.
     pub fn aborted_in(&self, slice: &LogSlice, from: Offset) -> io::Result<Vec<AbortedTxn>> {
         let (Some(range), Some(segments)) = (&slice.range, &slice.segments) else {
             return Ok(Vec::new());
@@ -169,8 +175,8 @@ impl Log {
         aborted_between(segments, from, until.unwrap_or_else(|| self.end_offset()))
     }
 
-    /// Skips damage at `offset`, for readers that can do without the lost records. Everything below `offset` must be readable. The damage is marked as if
-    /// recovery had found it. Returns the offset at which to continue.
+    /// Skips damage at `offset`, for readers that can do without the lost records. Everything below `offset` must be
+    /// readable. The damage is marked as if recovery had found it. Returns the offset at which to continue.
     pub fn fence(&self, offset: Offset) -> io::Result<Offset> {
         let segments = self.segments();
         let index = segment_of(&segments, offset);
@@ -199,6 +205,7 @@ impl Log {
         }
     }
 
+    /// Finds the first batch through the offset index. Returns `None` if there is no batch between `from` and `up_to`.
     fn read_by_index(
         &self,
         from: Offset,
@@ -228,6 +235,7 @@ impl Log {
                 break;
             }
             let next_base = segments.get(index + 1).map_or(view.end, |next| next.base_offset);
+            // Only in the segment that holds `up_to` does the read have to end early.
             let limit = if up_to >= next_base {
                 size
             } else {
@@ -254,9 +262,13 @@ impl Log {
 /// A consistent snapshot of the log's tail for one read.
 struct View {
     end: Offset,
+    /// Base offset of the active segment.
     segment: Offset,
+    /// Its readable size.
     size: u64,
+    /// The batch that holds the first wanted offset, if it is one of the latest.
     first: Option<TailPosition>,
+    /// Position in the active segment at which the read must end, if that is known without the index.
     limit: Option<u64>,
 }
 
@@ -286,10 +298,12 @@ struct ByteBudget {
 /// Limits of a read within one segment.
 struct ReadLimits {
     budget: ByteBudget,
+    /// Position in the file at which the read must end.
     limit: u64,
 }
 
 impl ReadLimits {
+    /// The bytes to send, from the batch `first` on. The range ends before any known damage.
     fn range(&self, segment: &Arc<Segment>, first: TailPosition) -> io::Result<Option<FileRange>> {
         let first_size = first.batch_end.saturating_sub(first.position);
         let mut length = u64::from(self.budget.max_bytes);

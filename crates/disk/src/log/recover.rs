@@ -1,8 +1,10 @@
-//! Recovery after a crash: verifies checksums from the recovery point on, and rebuilds indexes and snapshots while reading.
+//! Recovery after a crash: verifies checksums from the recovery point on, and rebuilds indexes and snapshots while
+//! reading.
 //!
-//! The log ends at its last good batch, or where a page is missing that was never flushed. Any other bytes that are no batch are damage: they stay in the
-//! file, and reads of them fail. The scan changes no `.log` file. Before the files are repaired, the caller learns from which offset on the records should be
-//! copied from another replica (`Outcomes::doubtful_from`).
+//! The log ends at its last good batch, or where a page is missing that was never flushed. Any other bytes that are no
+//! batch are damage: they stay in the file, and reads of them fail. The scan changes no `.log` file. Before the files
+//! are repaired, the caller learns from which offset on the records should be copied from another replica
+//! (`Outcomes::doubtful_from`).
 
 use crate::log::epochs::Epochs;
 use crate::log::open::Damaged;
@@ -25,18 +27,20 @@ use std::sync::Arc;
 pub struct Replay {
     pub producers: Producers,
     pub epochs: Epochs,
+    /// The aborted transactions that were found, for the transaction index of the current segment.
     pub aborted: Vec<AbortedTxn>,
     now: Timestamp,
 }
 
-/// Whether the log ends before this damage. That is so if a page is missing that was never flushed: what follows it was not flushed either.
+/// Whether the log ends before this damage. That is so if a page is missing that was never flushed: what follows it was
+/// not flushed either.
 fn ends_before(segment: &Segment, damage: &Damage, recovery_point: Offset) -> io::Result<bool> {
     let unflushed = damage.first_offset >= recovery_point;
     Ok(unflushed && lacks_a_page(&*segment.file()?, damage.from, damage.to)?)
 }
 
-/// Whether the file of a closed segment ends in the middle of its last batch. That happens if a power failure removes the end of a file that was never
-/// flushed.
+/// Whether the file of a closed segment ends in the middle of its last batch. That happens if a power failure removes
+/// the end of a file that was never flushed.
 fn ends_within_a_batch(segment: &Segment, outcome: &Outcome) -> io::Result<bool> {
     let mut header = [0; HEADER_SIZE];
     let read = read_at_most(&*segment.file()?, &mut header, outcome.good_end)?;
@@ -128,8 +132,9 @@ impl Outcomes {
         self.0.last().map_or(0, |last| last.next_offset)
     }
 
-    /// The first offset from which records are missing or damaged that may have been acknowledged. `segments` begins with the first scanned one; the indexes
-    /// must be unchanged since before the scan. `known_end` returns the end offset of a complete segment, given the next one.
+    /// The first offset from which records are missing or damaged that may have been acknowledged. `segments` begins
+    /// with the first scanned one; the indexes must be unchanged since before the scan. `known_end` returns the end
+    /// offset of a complete segment, given the next one.
     pub fn doubtful_from(
         &self,
         segments: &[Arc<Segment>],
@@ -159,6 +164,7 @@ struct Outcome {
     good_end: u64,
     next_offset: Offset,
     has_batches: bool,
+    /// Size of the file, including anything after the last good batch.
     length: u64,
     /// The log ends in this segment; all later segments are dropped.
     ends_log: bool,
@@ -167,6 +173,7 @@ struct Outcome {
 }
 
 impl Outcome {
+    /// Whether bytes follow the last good batch.
     fn is_torn(&self) -> bool {
         self.good_end < self.length
     }
@@ -183,6 +190,8 @@ impl Outcome {
 }
 
 /// Repairs the files of the scanned segments. `first` is the index of the first of them.
+/// Bad bytes at the end of the last segment are cut off if they lie at or above the recovery point. Anywhere else they
+/// stay as damage, and their offsets are not used again.
 pub fn settle_all(
     segments: &mut Vec<Arc<Segment>>,
     first: usize,
@@ -204,6 +213,7 @@ pub fn settle_all(
         end_offset = outcome.next_offset;
         if outcome.is_torn() || (next_base.is_none() && end_offset < recovery_point) {
             let fenced_until = next_base.unwrap_or(recovery_point);
+            // These offsets were flushed or are followed by others, so they must not be assigned again.
             if next_base.is_some() || outcome.next_offset < recovery_point {
                 outcome.damage.push(outcome.rest(fenced_until));
                 outcome.good_end = outcome.length;
@@ -267,6 +277,7 @@ fn drop_from(segments: &mut Vec<Arc<Segment>>, first: usize) -> io::Result<u64> 
     Ok(dropped)
 }
 
+/// Verifies every batch of one segment, and feeds the good ones to `replay` and to new indexes. Changes no file.
 fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, replay: &mut Replay) -> io::Result<Outcome> {
     let file = segment.file()?;
     let length = file.metadata()?.len();
@@ -282,7 +293,8 @@ fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, repla
         aborted: Vec::new(),
     };
     let mut scan = Scan::new(&file, 0, length, segment.base_offset, LARGE_WINDOW);
-    // A batch is accepted only once the next one agrees with it, because the checksum does not cover base offset and leader epoch.
+    // A batch is accepted only once the next one agrees with it, because the checksum does not cover base offset and
+    // leader epoch.
     let mut pending: Option<(u64, BatchHeader)> = None;
     while !outcome.ends_log {
         match scan.advance()? {
@@ -294,8 +306,8 @@ fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, repla
             }
             Scanned::End => break,
             Scanned::Batch { position, .. } | Scanned::Broken { position } => {
-                // Any field may be wrong, even the length, so the next batch is searched byte by byte. If two intact batches contradict each other, the one
-                // that continues its predecessor without a gap is right.
+                // Any field may be wrong, even the length, so the next batch is searched byte by byte. If two intact
+                // batches contradict each other, the one that continues its predecessor without a gap is right.
                 let trusted = pending.filter(|(_, last)| last.base_offset == outcome.next_offset);
                 scan.skip_to(
                     position,

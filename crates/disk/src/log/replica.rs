@@ -1,7 +1,7 @@
 //! The log of one replica: its segments, its offsets and its writer.
 //!
-//! Readers take a snapshot of the list of segments and of the log end. Writers hold the lock `writer`, and publish a batch only once all of it is in
-//! the page cache.
+//! Readers take a snapshot of the list of segments and of the log end. Writers hold the lock `writer`, and publish a
+//! batch only once all of it is in the page cache.
 
 use crate::log::cleaner::Cleaning;
 use crate::log::dir::Dir;
@@ -45,7 +45,8 @@ pub struct LogLocation {
     pub kept: Option<Kept>,
 }
 
-/// The log dir whose checkpoints cover a log, and the lock that is held while offsets are collected for these checkpoints.
+/// The log dir whose checkpoints cover a log, and the lock that is held while offsets are collected for these
+/// checkpoints.
 #[derive(Clone)]
 pub struct Kept {
     /// Weak, so that the log dir is released when the broker stops, even if a fetch still reads from one of its logs.
@@ -73,6 +74,8 @@ impl LogLocation {
 /// Enough file descriptors for a few segments of a single log, each with its three indexes.
 const FILES_OF_ONE: usize = 32;
 
+/// The segments of a log, sorted by base offset; the last one is active. A change creates a new list, so readers can
+/// keep theirs.
 pub(crate) type Segments = Arc<[Arc<Segment>]>;
 
 /// Index of the segment that holds `offset`; 0 if `offset` lies before the first segment.
@@ -101,6 +104,7 @@ pub struct Log {
     pub(crate) name: Arc<str>,
     settings: RwLock<Arc<LogSettings>>,
     writer: Mutex<Writer>,
+    /// Never empty.
     segments: RwLock<Segments>,
     tail: Mutex<Tail>,
     epochs: RwLock<Epochs>,
@@ -108,23 +112,28 @@ pub struct Log {
     epochs_unwritten: AtomicBool,
     log_start: AtomicI64,
     high_watermark: AtomicI64,
-    /// First offset of the earliest transaction that is open or whose marker is not below the high watermark; `i64::MAX` if there is none.
+    /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;
+    /// `i64::MAX` if there is none.
     first_unstable: AtomicI64,
-    /// The first offset from which records may be missing or damaged. They are copied again from another replica. `i64::MAX` if the log is complete.
+    /// The first offset from which records may be missing or damaged. They are copied again from another replica.
+    /// `i64::MAX` if the log is complete.
     doubtful: AtomicI64,
-    /// While set, open transactions accept no records. The broker sets it after a start that may have lost transaction markers.
+    /// While set, open transactions accept no records. The broker sets it after a start that may have lost transaction
+    /// markers.
     holds_transactions: AtomicBool,
     may_lack_markers: bool,
-    /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log is being copied to another log dir, the
-    /// copy must be truncated, too.
+    /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
+    /// is being copied to another log dir, the copy must be truncated, too.
     cut_at: AtomicI64,
     /// Where the log reports its size, so that losses are detected after a crash. `None` if it cannot report it.
     pub(super) extent: Option<OwnExtent>,
     pub(super) recovery_point: AtomicI64,
     pub(super) last_flush: AtomicI64,
+    /// Held for the whole of a flush. It is taken before `writer`.
     pub(super) flushing: Mutex<()>,
     /// The first error that took the log offline. Later errors only follow from it.
     failure: OnceLock<String>,
+    /// Set by a clean shutdown and when the replica is deleted. Appends fail from then on.
     pub(super) closed: AtomicBool,
     pub(super) cleaning: Cleaning,
 }
@@ -132,8 +141,10 @@ pub struct Log {
 /// State that is protected by the writer's lock.
 pub(crate) struct Writer {
     pub producers: Producers,
-    /// When the active segment was created. `segment.ms` counts from here until the first record with a timestamp is written.
+    /// When the active segment was created. `segment.ms` counts from here until the first record with a timestamp is
+    /// written.
     pub active_since: Timestamp,
+    /// Offset of the latest producer snapshot, so that the same one is not written twice.
     pub last_snapshot: Offset,
     /// Files to delete, each with the time at which it may go.
     pub set_aside: Vec<(Timestamp, PathBuf)>,
@@ -189,14 +200,14 @@ impl Log {
         std::fs::create_dir(&place.folder)?;
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let identity = folder.named(folder::METADATA);
-        // Flushed before the first record is written. Otherwise the records could survive a power failure without their topic id, and a later topic of the
-        // same name would take them for its own.
+        // Flushed before the first record is written. Otherwise the records could survive a power failure without their
+        // topic id, and a later topic of the same name would take them for its own.
         let made = partition_metadata::write(&identity, place.topic_id)
             .and_then(|()| replace::sync(&identity))
             .and_then(|()| Segment::create(&folder, start, &settings.layout(), &place.pool));
         let segment = made.inspect_err(|_| {
-            // An incomplete folder would block the next attempt. Listing it needs a file descriptor, and there may be none left, so its files are
-            // removed by name.
+            // An incomplete folder would block the next attempt. Listing it needs a file descriptor, and there may be
+            // none left, so its files are removed by name.
             let _ = replace::remove_if_there(&folder.named(folder::METADATA));
             let _ = replace::remove_if_there(&folder.file(start, folder::LOG));
             let _ = std::fs::remove_dir(&place.folder);
@@ -218,13 +229,15 @@ impl Log {
         Ok(Log::begin(place, folder, beginning))
     }
 
+    /// Builds the log from files that are already in order, and registers it in the extents file of its log dir.
     pub(crate) fn begin(place: LogLocation, folder: Arc<Folder>, from: Beginning) -> Log {
         let name = format!("{}-{}", place.topic, place.partition);
         let active = from
             .segments
             .last()
             .map_or((from.end_offset, 0), |last| (last.base_offset, last.size()));
-        // DeleteRecords may have removed the beginning of an open transaction, so the offset is never below the log start.
+        // DeleteRecords may have removed the beginning of an open transaction, so the offset is never below the log
+        // start.
         let unstable = from
             .producers
             .first_unstable_offset()
@@ -292,6 +305,7 @@ impl Log {
         *self.settings.write() = settings;
     }
 
+    /// The lowest offset that may be read. After DeleteRecords it can lie inside the first segment.
     pub fn log_start(&self) -> Offset {
         self.log_start.load(Ordering::Acquire)
     }
@@ -301,6 +315,7 @@ impl Log {
         self.tail().end_offset
     }
 
+    /// The records below this offset are committed. Only they are visible to consumers.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark.load(Ordering::Acquire)
     }
@@ -320,7 +335,8 @@ impl Log {
         self.segments().iter().map(|segment| segment.size()).sum()
     }
 
-    /// Must be called before records are removed. Otherwise the next start, if the broker crashes halfway, would report them as lost.
+    /// Must be called before records are removed. Otherwise the next start, if the broker crashes halfway, would report
+    /// them as lost.
     pub(crate) fn forget_extent(&self) {
         self.extent.iter().for_each(OwnExtent::forget);
     }
@@ -332,7 +348,8 @@ impl Log {
         }
     }
 
-    /// Reports the extent that the log will have once only `kept` and the compacted segment are left. The caller holds the writer lock.
+    /// Reports the extent that the log will have once only `kept` and the compacted segment are left. The caller holds
+    /// the writer lock.
     pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, cleaned: &CleanedSegment) {
         if let Some(own) = &self.extent {
             let kept = self.extent_of(kept);
@@ -344,6 +361,7 @@ impl Log {
         }
     }
 
+    /// The current extent of the log: its bytes, its end offset and its number of aborted transactions.
     pub(crate) fn reach(&self) -> Extent {
         self.extent_of(self.segments().iter())
     }
@@ -379,6 +397,8 @@ impl Log {
         before.max(to)
     }
 
+    /// Copies the first unstable offset out of the producer state, so that readers get the last stable offset without
+    /// the writer lock.
     pub(crate) fn publish_unstable(&self, writer: &Writer) {
         let first = writer
             .producers
@@ -402,7 +422,8 @@ impl Log {
         self.cut_at.fetch_min(from, Ordering::AcqRel);
     }
 
-    /// The first offset from which records may be missing or damaged. The replica must not claim to have anything from there on.
+    /// The first offset from which records may be missing or damaged. The replica must not claim to have anything from
+    /// there on.
     pub fn doubtful_from(&self) -> Option<Offset> {
         Some(self.doubtful.load(Ordering::Acquire)).filter(|from| *from != i64::MAX)
     }
@@ -414,7 +435,8 @@ impl Log {
         Ok(())
     }
 
-    /// Truncates the doubtful part of the log, so that it is fetched again. Call this only when another replica leads and has answered.
+    /// Truncates the doubtful part of the log, so that it is fetched again. Call this only when another replica leads
+    /// and has answered.
     pub fn copy_again(&self, now: Timestamp) -> Result<(), Rejection> {
         let Some(from) = self.doubtful_from() else {
             return Ok(());
@@ -427,9 +449,9 @@ impl Log {
         self.guarded(self.trust_all())
     }
 
-    /// Call this when the replica becomes leader. If no records are left after the doubtful offset, the log simply continues from there, as in Kafka, and is
-    /// no longer doubtful. If there are some, the log stays doubtful: followers cannot read past the gap, and this replica would later truncate everything
-    /// written since.
+    /// Call this when the replica becomes leader. If no records are left after the doubtful offset, the log simply
+    /// continues from there, as in Kafka, and is no longer doubtful. If there are some, the log stays doubtful:
+    /// followers cannot read past the gap, and this replica would later truncate everything written since.
     pub fn lead(&self, now: Timestamp) {
         let Some(from) = self.doubtful_from() else { return };
         let segments = self.segments();
@@ -455,6 +477,7 @@ impl Log {
         self.cut_at.swap(i64::MAX, Ordering::AcqRel)
     }
 
+    /// Raises the log start offset in memory, and with it the high watermark and the recovery point if they are lower.
     pub(crate) fn set_log_start(&self, start: Offset) {
         self.log_start.fetch_max(start, Ordering::AcqRel);
         self.high_watermark.fetch_max(start, Ordering::AcqRel);
@@ -476,8 +499,9 @@ impl Log {
         self.epochs().end_of(epoch, end)
     }
 
-    /// Notes that this replica leads in `epoch` from the log end offset on. The first epoch of a new log is written to its file at once. Later ones are
-    /// written with their first batch: an epoch without batches means nothing after a restart, and a broker with many idle logs starts faster.
+    /// Notes that this replica leads in `epoch` from the log end offset on. The first epoch of a new log is written to
+    /// its file at once. Later ones are written with their first batch: an epoch without batches means nothing after a
+    /// restart, and a broker with many idle logs starts faster.
     pub fn assign_epoch_start(&self, epoch: LeaderEpoch) {
         let _writer = self.writer();
         let mut epochs = self.epochs_mut();
@@ -494,7 +518,8 @@ impl Log {
         }
     }
 
-    /// Notes the leader epoch of a new batch. The file is not flushed, because epochs can be rebuilt from the batches after a crash.
+    /// Notes the leader epoch of a new batch. The file is not flushed, because epochs can be rebuilt from the batches
+    /// after a crash.
     pub(crate) fn note_epoch(&self, epoch: LeaderEpoch, start: Offset) -> io::Result<()> {
         if self.epochs().latest() == Some(epoch) && !self.epochs_unwritten.load(Ordering::Acquire) {
             return Ok(());
@@ -510,6 +535,7 @@ impl Log {
         }
     }
 
+    /// Replaces `leader-epoch-checkpoint`. With `durable`, it is also flushed.
     pub(crate) fn write_epochs(&self, epochs: &Epochs, durable: bool) -> io::Result<()> {
         let path = self.folder.named(folder::EPOCHS);
         replace::replace(&path, epoch_checkpoint::encode(epochs.entries()).as_bytes(), durable)?;
@@ -517,6 +543,7 @@ impl Log {
         Ok(())
     }
 
+    /// All remembered producers, sorted by id.
     pub fn producers(&self) -> Vec<ActiveProducer> {
         let writer = self.writer();
         let mut found: Vec<_> = writer
@@ -548,7 +575,8 @@ impl Log {
         let _ = replace::remove_if_there(&self.folder.named(folder::UNCHECKED));
     }
 
-    /// Makes open transactions refuse records while `holds` is set. Otherwise new records could join a transaction whose marker was lost.
+    /// Makes open transactions refuse records while `holds` is set. Otherwise new records could join a transaction
+    /// whose marker was lost.
     pub fn hold_transactions(&self, holds: bool) {
         self.holds_transactions.store(holds, Ordering::Release);
     }
@@ -622,8 +650,8 @@ impl Log {
         Ok(())
     }
 
-    /// Gives a finished copy the folder name of the log that it replaces. Returns `false` if the copy was given up meanwhile. The next flush makes the new
-    /// name durable.
+    /// Gives a finished copy the folder name of the log that it replaces. Returns `false` if the copy was given up
+    /// meanwhile. The next flush makes the new name durable.
     pub(crate) fn take_name(&self, to: PathBuf) -> io::Result<bool> {
         let mut writer = self.writer();
         if self.closed.load(Ordering::Acquire) {
@@ -650,17 +678,20 @@ impl Log {
     }
 
     /// The log start offset, if it lies after the base offset of the first segment.
+    /// Only then does it need an entry in the checkpoint; otherwise the file names tell it.
     pub(crate) fn start_within_segment(&self) -> Option<Offset> {
         let start = self.log_start();
         let base = self.segments().first().map_or(0, |first| first.base_offset);
         (start > base).then_some(start)
     }
 
-    /// Whether an I/O error took the log offline. The end of the file is unknown after a failed write, so nothing is appended until a restart.
+    /// Whether an I/O error took the log offline. The end of the file is unknown after a failed write, so nothing is
+    /// appended until a restart.
     pub fn is_failed(&self) -> bool {
         self.failure.get().is_some()
     }
 
+    /// Fails with KAFKA_STORAGE_ERROR if the log has failed or is closed.
     pub(crate) fn usable(&self) -> Result<(), Rejection> {
         let why = match self.failure.get() {
             Some(why) => why.as_str(),
@@ -671,7 +702,8 @@ impl Log {
         Err(Rejection::new(ErrorCode::KafkaStorageError, message))
     }
 
-    /// Takes the log offline after an I/O error. Running out of file descriptors does not count: the caller may try again.
+    /// Takes the log offline after an I/O error. Running out of file descriptors does not count: the caller may try
+    /// again.
     pub(crate) fn guarded<T>(&self, result: io::Result<T>) -> Result<T, Rejection> {
         result.map_err(|error| {
             let why = format!("{}: {error}", self.folder.path().display());
@@ -689,7 +721,8 @@ impl Log {
         })
     }
 
-    /// Makes the next start check for losses: after a write error the disk may lack records that the page cache still holds.
+    /// Makes the next start check for losses: after a write error the disk may lack records that the page cache still
+    /// holds.
     pub(crate) fn may_have_lost_records(&self) {
         if let Some(dir) = self.folder.path().parent() {
             last_stop::forget_running(dir);
@@ -704,6 +737,7 @@ impl Log {
         self.tail.lock()
     }
 
+    /// The segments at this moment. Later changes of the log do not affect the returned list.
     pub(crate) fn segments(&self) -> Segments {
         self.segments.read().clone()
     }
@@ -721,12 +755,14 @@ impl Log {
     }
 }
 
-/// Stores the doubtful offset in the folder and flushes it. The next start may not detect the loss by itself, and the records may not be copied by then.
+/// Stores the doubtful offset in the folder and flushes it. The next start may not detect the loss by itself, and the
+/// records may not be copied by then.
 pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
     replace::replace(&folder.named(folder::DOUBTFUL), from.to_string().as_bytes(), true)
 }
 
-/// Wraps an error in the middle of a step that cannot be repeated. It loses its kind, so that running out of file descriptors takes the log offline here.
+/// Wraps an error in the middle of a step that cannot be repeated. It loses its kind, so that running out of file
+/// descriptors takes the log offline here.
 pub(crate) fn half_done(error: io::Error) -> io::Error {
     io::Error::other(error.to_string())
 }

@@ -11,11 +11,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 impl Log {
-    /// Deletes the oldest segments, as the topic's retention settings demand, but never above the high watermark. Returns their number.
+    /// Deletes the oldest segments, as the topic's retention settings demand, but never above the high watermark.
+    /// Returns their number.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
         self.usable()?;
         let settings = self.settings();
-        // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the lock is fast.
+        // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
+        // lock is fast.
         if self.guarded(self.expendable(&self.segments(), &settings, now))? == 0 {
             return Ok(0);
         }
@@ -23,6 +25,8 @@ impl Log {
         self.guarded(self.retain(&mut writer, &settings, now))
     }
 
+    /// Deletes the expendable segments. If that is all of them, a new active one is started first, so that the log end
+    /// offset is kept.
     fn retain(&self, writer: &mut Writer, settings: &LogSettings, now: Timestamp) -> io::Result<usize> {
         let segments = self.segments();
         let expendable = self.expendable(&segments, settings, now)?;
@@ -53,8 +57,11 @@ impl Log {
     }
 
     /// How many of the oldest segments can be deleted.
+    /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
+    /// without it, or if it is older than `retention.ms`.
     fn expendable(&self, segments: &[Arc<Segment>], settings: &LogSettings, now: Timestamp) -> io::Result<usize> {
         let (start, high_watermark) = (self.log_start(), self.high_watermark());
+        // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if settings.delete && settings.retention_bytes >= 0 {
             self.size() as i64 - settings.retention_bytes
         } else {
@@ -79,6 +86,7 @@ impl Log {
         Ok(count)
     }
 
+    /// Schedules renamed files for removal after `file.delete.delay.ms`, which gives running reads time to finish.
     pub(crate) fn remove_later(&self, writer: &mut Writer, files: Vec<PathBuf>, now: Timestamp) {
         let due = now.saturating_add(self.settings().file_delete_delay_ms);
         writer.set_aside.extend(files.into_iter().map(|path| (due, path)));

@@ -4,6 +4,7 @@ use crate::storage::segment::Layout;
 use ottla_base::record::validate::BatchRules;
 
 /// One field for each topic config that a log obeys. A retention of -1 means no limit.
+/// `TopicConfig` explains the fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogSettings {
     /// Rules for record batches. They include whether `cleanup.policy` contains `compact`.
@@ -13,6 +14,7 @@ pub struct LogSettings {
     pub segment_bytes: u32,
     pub segment_ms: i64,
     pub segment_jitter_ms: i64,
+    /// `segment.index.bytes`.
     pub index_bytes: u32,
     pub index_interval_bytes: u32,
     pub preallocate: bool,
@@ -21,6 +23,7 @@ pub struct LogSettings {
     pub file_delete_delay_ms: i64,
     pub flush_messages: i64,
     pub flush_ms: i64,
+    /// The broker's `producer.id.expiration.ms`; topics cannot set it.
     pub producer_id_expiration_ms: i64,
     pub min_compaction_lag_ms: i64,
     pub max_compaction_lag_ms: i64,
@@ -74,8 +77,9 @@ impl LogSettings {
         }
     }
 
-    /// The age at which a segment is closed: `segment.ms`, or `max.compaction.lag.ms` if that is shorter, minus a jitter. The jitter depends on `seed` and
-    /// prevents the segments of many partitions from being closed at the same moment.
+    /// The age at which a segment is closed: `segment.ms`, or `max.compaction.lag.ms` if that is shorter, minus a
+    /// jitter. The jitter depends on `seed` and prevents the segments of many partitions from being closed at the same
+    /// moment.
     pub(crate) fn segment_age_ms(&self, seed: u64) -> i64 {
         let mut age = self.segment_ms;
         if self.batches.compacted && self.max_compaction_lag_ms > 0 {

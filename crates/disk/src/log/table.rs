@@ -49,7 +49,8 @@ impl Table {
         self.wishes.remove(&(topic.to_string(), partition))
     }
 
-    /// Logs that are moving to another log dir, each with its copy. A copy without its log is left out, because it may hold the only remaining records.
+    /// Logs that are moving to another log dir, each with its copy. A copy without its log is left out, because it may
+    /// hold the only remaining records.
     pub fn moving(&self) -> impl Iterator<Item = (Hosted, Hosted)> {
         let copies = self.copies.iter();
         copies.filter_map(|copy| {

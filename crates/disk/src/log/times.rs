@@ -63,7 +63,8 @@ impl Log {
         self.first_record(segment, from, wanted, |timestamp, _| timestamp == largest)
     }
 
-    /// Searches the segment, beginning with the batch that holds `from`. `wanted` selects batches, `matches` selects a record in them.
+    /// Searches the segment, beginning with the batch that holds `from`. `wanted` selects batches, `matches` selects a
+    /// record in them.
     fn first_record(
         &self,
         segment: &Segment,

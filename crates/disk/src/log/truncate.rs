@@ -21,7 +21,8 @@ impl Log {
         let mut writer = self.writer();
         let end = self.end_offset();
         if offset >= end {
-            // A leader epoch in which this replica led but wrote nothing may begin at the log end offset. It must go, too.
+            // A leader epoch in which this replica led but wrote nothing may begin at the log end offset. It must go,
+            // too.
             return self.guarded(self.forget_epochs_from(offset));
         }
         let begins = self.segments().first().map_or(0, |first| first.base_offset);
@@ -38,8 +39,10 @@ impl Log {
         self.guarded(self.start_over(&mut writer, offset, now).map_err(half_done))
     }
 
-    /// Moves the log start offset up to `before`, for DeleteRecords. When this returns, the new start is flushed to `leader-epoch-checkpoint`, the only file
-    /// of the partition that holds it. Kafka reads it from a checkpoint of the log dir instead, which the caller must write.
+    /// Moves the log start offset up to `before`, for DeleteRecords. When this returns, the new start is flushed to
+    /// `leader-epoch-checkpoint`, the only file of the partition that holds it. Kafka reads it from a checkpoint of the
+    /// log dir instead, which the caller must write. A negative `before` means the high watermark. Returns the new log
+    /// start offset.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
         let high_watermark = self.high_watermark();
         let before = if before < 0 { high_watermark } else { before };
@@ -70,6 +73,8 @@ impl Log {
         self.guarded(self.cut_start(&writer, to))
     }
 
+    /// Moves the log start offset, first in the leader epochs and then in memory. Retention removes the segments below
+    /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
         if epochs.truncate_start(start) {
@@ -81,8 +86,8 @@ impl Log {
         Ok(())
     }
 
-    /// Notes that records from this offset on are neither flushed nor compacted, before they are removed. Otherwise a crash
-    /// halfway would look like a loss.
+    /// Notes that records from this offset on are neither flushed nor compacted, before they are removed. Otherwise a
+    /// crash halfway would look like a loss.
     fn forget_flushed(&self, writer: &mut Writer, from: Offset) -> io::Result<()> {
         writer.flushing_to = writer.flushing_to.min(from);
         // Lowered in memory first, because the checkpoint is also written periodically.
@@ -97,6 +102,7 @@ impl Log {
         self.guarded(self.in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point())))
     }
 
+    /// Changes this log's entry in the checkpoints of its log dir. Does nothing if no checkpoint covers the log.
     fn in_checkpoint(&self, change: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>) -> io::Result<()> {
         let kept = self.place.kept.as_ref();
         let Some((dir, kept)) = kept.and_then(|kept| Some((kept.dir.upgrade()?, kept))) else {
@@ -107,6 +113,7 @@ impl Log {
         change(&dir, &(self.place.topic.to_string(), self.place.partition))
     }
 
+    /// Truncates within the existing segments, and rebuilds the producer state as it was at the new end.
     fn cut_end(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> io::Result<()> {
         let segments = self.segments();
         let kept = segments.partition_point(|segment| segment.base_offset <= offset).max(1);
@@ -117,7 +124,8 @@ impl Log {
         let found =
             found.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "damage where the log is to be cut"))?;
         self.forget_extent();
-        // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to disappear.
+        // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to
+        // disappear.
         let (position, end) = match found {
             Some((position, header)) => (position, header.base_offset.min(offset)),
             None => (last.size(), offset),
@@ -154,7 +162,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes segments and flushes the removal. Otherwise a power failure could bring them back, next to the segments that replace them.
+    /// Removes segments and flushes the removal. Otherwise a power failure could bring them back, next to the segments
+    /// that replace them.
     fn remove_for_good(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
         for segment in segments {
             segment.remove()?;
@@ -178,6 +187,7 @@ impl Log {
         }
     }
 
+    /// Replaces all segments with an empty one at `offset`, and forgets all producers and leader epochs.
     pub(crate) fn start_over(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> io::Result<()> {
         self.forget_flushed(writer, offset)?;
         self.forget_extent();

@@ -1,5 +1,9 @@
-//! Verifies with the coordinator that a transaction may begin in a partition (KIP-890). Each verification is valid for one transaction only. If a marker is
-//! appended before the first batch, the verification is void.
+//! Verifies with the coordinator that a transaction may begin in a partition (KIP-890). Each verification is valid for
+//! one transaction only. If a marker is appended before the first batch, the verification is void.
+//!
+//! Without it, a delayed Produce request could arrive after the marker of its transaction, and open one that no
+//! coordinator ever ends. The broker calls `Log::begin_verification`, asks the coordinator, and then appends with the
+//! `Proof`.
 
 use crate::log::producers::{Judge, Producers};
 use crate::log::replica::Log;
@@ -10,7 +14,8 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
 
-/// Identifies a verification. Issued before the coordinator is asked, and checked with the first batch of the transaction.
+/// Identifies a verification. Issued before the coordinator is asked, and checked with the first batch of the
+/// transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Guard(u64);
 
@@ -19,10 +24,12 @@ pub struct Guard(u64);
 pub enum Proof {
     #[default]
     Missing,
+    /// The coordinator has confirmed the verification with this guard.
     Guard(Guard),
     /// `transaction.partition.verification.enable` is off.
     Waived,
-    /// For the marker of a hanging transaction: the last offset that its producer has written. It must not have changed.
+    /// For the marker of a hanging transaction: the last offset that its producer has written. It must not have
+    /// changed.
     Unchanged(Offset),
 }
 
@@ -32,7 +39,8 @@ pub struct Beginner {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
     pub first_sequence: i32,
-    /// Whether each transaction has its own epoch (transaction version 2). Then the partition leader adds the partition to the transaction.
+    /// Whether each transaction has its own epoch (transaction version 2). Then the partition leader adds the partition
+    /// to the transaction.
     pub own_epochs: bool,
 }
 
@@ -50,11 +58,13 @@ pub struct Verification {
 /// The pending verifications of a partition, by producer.
 #[derive(Debug, Default)]
 pub struct Verifications {
+    /// Number of the last guard that was issued.
     last: u64,
     by_producer: HashMap<ProducerId, Verification>,
 }
 
 impl Verifications {
+    /// Starts a verification, or joins the producer's pending one, so that several requests in flight share one guard.
     pub fn begin(&mut self, beginner: &Beginner, now: Timestamp) -> Guard {
         self.last += 1;
         let fresh = Verification {
@@ -85,8 +95,9 @@ impl Verifications {
         }
     }
 
-    /// Ends the verification once a transactional batch is appended, because the transaction has begun or ended. There is one exception in transaction
-    /// version 2: a marker with the same epoch belongs to the previous transaction, because markers carry the increased epoch.
+    /// Ends the verification once a transactional batch is appended, because the transaction has begun or ended. There
+    /// is one exception in transaction version 2: a marker with the same epoch belongs to the previous transaction,
+    /// because markers carry the increased epoch.
     pub fn appended(&mut self, header: &BatchHeader) {
         if self.by_producer.is_empty() || !header.is_transactional() {
             return;
@@ -111,7 +122,8 @@ impl Verifications {
 }
 
 impl Producers {
-    /// Starts a verification before the coordinator is asked. Returns `None` if the transaction is already open in this partition.
+    /// Starts a verification before the coordinator is asked. Returns `None` if the transaction is already open in this
+    /// partition.
     fn begin_verification(&mut self, beginner: &Beginner, now: Timestamp) -> Result<Option<Guard>, Rejection> {
         self.check_not_fenced(beginner.id, beginner.epoch)?;
         let is_open = self.has_ongoing_transaction(beginner.id, beginner.epoch);
@@ -137,8 +149,8 @@ impl Producers {
         }
     }
 
-    /// If a producer has sent several batches before the first one is appended, they must be appended in order, even if the partition has no state of this
-    /// producer yet.
+    /// If a producer has sent several batches before the first one is appended, they must be appended in order, even if
+    /// the partition has no state of this producer yet.
     fn check_first_sequence(&self, header: &BatchHeader, judge: &Judge<'_>) -> Result<(), Rejection> {
         let (id, first, offset) = (header.producer_id, header.base_sequence, header.base_offset);
         let Some(verification) = self.verifications.of(id) else {
@@ -170,8 +182,8 @@ impl Producers {
 }
 
 impl Log {
-    /// Starts a verification before the coordinator is asked whether the transaction may begin in this partition. Returns the proof that the first batch must
-    /// present; `None` if the transaction is already open.
+    /// Starts a verification before the coordinator is asked whether the transaction may begin in this partition.
+    /// Returns the proof that the first batch must present; `None` if the transaction is already open.
     pub fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, Rejection> {
         let guard = self.writer().producers.begin_verification(beginner, now)?;
         if guard.is_none() && self.holds_transactions() {

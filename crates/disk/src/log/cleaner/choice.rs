@@ -1,4 +1,5 @@
-//! Decides which part of a log is dirty, whether it is worth a round of compaction, and which segments are merged. Pure functions.
+//! Decides which part of a log is dirty, whether it is worth a round of compaction, and which segments are merged. Pure
+//! functions.
 
 use ottla_base::types::{Offset, Timestamp};
 
@@ -7,7 +8,8 @@ use ottla_base::types::{Offset, Timestamp};
 pub struct SegmentFacts {
     pub base_offset: Offset,
     pub bytes: u64,
-    /// Timestamp of the segment's first batch. `None` if the batch has none, or if no setting of the topic depends on it.
+    /// Timestamp of the segment's first batch. `None` if the batch has none, or if no setting of the topic depends on
+    /// it.
     pub first_timestamp: Option<Timestamp>,
     /// Largest timestamp in the segment. `None` if no setting of the topic depends on it.
     pub largest_timestamp: Option<Timestamp>,
@@ -20,6 +22,7 @@ pub struct LogFacts {
     pub segments: Vec<SegmentFacts>,
     pub start: Offset,
     pub end: Offset,
+    /// The last stable offset. Compaction stays below it, because the outcome of later transactions is not known yet.
     pub stable: Offset,
     /// End offset of the last round of compaction.
     pub cleaned_to: Option<Offset>,
@@ -32,10 +35,13 @@ pub struct LogFacts {
 /// The part of a log that the next round of compaction works on.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Dirt {
+    /// Where the last round ended. Only keys from here on go into the offset map.
     pub first_dirty: Offset,
     /// Base offset of the first segment that the round must not touch.
     pub first_uncleanable: Offset,
+    /// Size of the segments that begin before `first_dirty`.
     pub clean_bytes: u64,
+    /// Size of the segments from the one that holds `first_dirty` up to `first_uncleanable`.
     pub cleanable_bytes: u64,
     /// Whether records have waited for longer than `max.compaction.lag.ms`.
     pub overdue: bool,
@@ -44,6 +50,8 @@ pub struct Dirt {
 }
 
 impl Dirt {
+    /// Finds the dirty part. It ends at the active segment, at the last stable offset, or at the first segment that is
+    /// younger than `min.compaction.lag.ms`, whichever comes first. `None` if the log has no segments.
     pub fn of(log: &LogFacts, now: Timestamp) -> Option<Dirt> {
         let (active, sealed) = log.segments.split_last()?;
         // DeleteRecords or a truncation may have removed the offset at which the last round ended.
@@ -76,6 +84,7 @@ impl Dirt {
         })
     }
 
+    /// The dirty ratio, which is compared with `min.cleanable.dirty.ratio`.
     pub fn ratio(&self) -> f64 {
         self.cleanable_bytes as f64 / (self.clean_bytes + self.cleanable_bytes).max(1) as f64
     }
@@ -102,7 +111,10 @@ pub struct Sizes {
     pub time_index: u64,
 }
 
-/// Groups segments that will be merged into one, and returns the size of each group. `end` is the offset at which the last segment ends.
+/// Groups segments that will be merged into one, and returns the number of segments in each group. `end` is the offset
+/// at which the last segment ends.
+///
+/// The sizes before compaction must fit into one segment, and the offsets into the 32 bits of an index entry.
 pub fn groups(segments: &[Sizes], most_log: u64, most_index: u64, end: Offset) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;
@@ -135,7 +147,8 @@ mod tests {
 
     const NOW: Timestamp = 100_000;
 
-    /// Four closed segments of 100 bytes each at offsets 0, 10, 20 and 30, and the active one at 40. Their timestamps are 1,000, 2,000 and so on.
+    /// Four closed segments of 100 bytes each at offsets 0, 10, 20 and 30, and the active one at 40. Their timestamps
+    /// are 1,000, 2,000 and so on.
     fn log() -> LogFacts {
         let segment = |index: i64| SegmentFacts {
             base_offset: 10 * index,

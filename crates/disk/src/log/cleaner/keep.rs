@@ -1,4 +1,5 @@
-//! Which records a round of compaction keeps: the latest record of each key, and tombstones until `delete.retention.ms` has passed.
+//! Which records a round of compaction keeps: the latest record of each key, and tombstones until `delete.retention.ms`
+//! has passed.
 
 use crate::log::cleaner::offset_map::OffsetMap;
 use ottla_base::record::header::BatchHeader;
@@ -28,14 +29,16 @@ pub struct Round<'a> {
 pub struct Fate {
     /// All records are dropped.
     pub records_go: bool,
-    /// The batch header is kept even if no record is left.
+    /// The batch header is kept even if no record is left, because it holds a producer's state or the last offset of
+    /// the round.
     pub stays: bool,
     /// The batch is a transaction marker whose transaction has no records left.
     pub idle_marker: bool,
 }
 
 impl Round<'_> {
-    /// Decides about a whole batch. `discarded` is set for data of an aborted transaction, and for markers whose transaction has no records left.
+    /// Decides about a whole batch. `discarded` is set for data of an aborted transaction, and for markers whose
+    /// transaction has no records left.
     pub fn batch(&self, header: &BatchHeader, discarded: bool) -> Fate {
         let is_control = header.is_control();
         Fate {
@@ -46,6 +49,8 @@ impl Round<'_> {
     }
 
     /// Whether to keep a record, if its batch is not dropped as a whole.
+    /// Records beyond the offset map stay, because it is not known yet whether they are the latest. Records without a
+    /// key are dropped.
     pub fn record(&self, header: &BatchHeader, record: &Seen) -> bool {
         if header.is_control() || record.offset > self.map.latest() {
             return true;
@@ -55,11 +60,13 @@ impl Round<'_> {
         is_latest && (record.has_value || !self.is_over(header))
     }
 
+    /// Whether the batch's delete horizon has passed, so that its tombstones or its marker may go.
     fn is_over(&self, header: &BatchHeader) -> bool {
         header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
     }
 
-    /// Whether this batch must stay because it holds the producer's last sequence number or, if there is none, its last epoch.
+    /// Whether this batch must stay because it holds the producer's last sequence number or, if there is none, its last
+    /// epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let known = self.producers.get(&header.producer_id);
         let last = known.filter(|_| header.has_producer_id());

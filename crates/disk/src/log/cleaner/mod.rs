@@ -1,7 +1,11 @@
 //! Compaction: keeps only the latest record of each key.
 //!
-//! A round first reads the dirty part of the log and builds a map from each key to its latest offset. Then it copies the records to keep into new segments,
-//! and replaces the old ones. Reads and writes go on meanwhile: readers keep the files that they have open.
+//! A round first reads the dirty part of the log and builds a map from each key to its latest offset. Then it copies
+//! the records to keep into new segments, and replaces the old ones. Reads and writes go on meanwhile: readers keep the
+//! files that they have open.
+//!
+//! `picking` selects the log, and `choice` the part of it. This file runs the round, with `offset_map`, `transactions`
+//! and `keep` deciding about each record. `swap` puts the result in place.
 
 mod choice;
 mod keep;
@@ -41,6 +45,7 @@ use std::{fmt, io};
 pub struct CleanerLimits {
     /// Memory for the map of keys.
     pub map_bytes: u64,
+    /// How full the map may get (`log.cleaner.io.buffer.load.factor`).
     pub load_factor: f64,
     /// Size of the read buffer, and of the write buffer.
     pub buffer_bytes: usize,
@@ -58,6 +63,7 @@ pub struct CleanReport {
     pub first_dirty: Offset,
     /// The first offset that was not cleaned.
     pub end: Offset,
+    /// Number of distinct keys in the dirty part.
     pub keys: usize,
     pub bytes_read: u64,
     pub bytes_written: u64,
@@ -125,8 +131,8 @@ impl Log {
         let first_segment = || self.segments().first().map(|first| first.base_offset);
         let began_at = first_segment();
         let done = work.clean(dirt);
-        // An I/O error means nothing if the log was truncated, moved, closed or shortened by retention, because its files
-        // may be gone.
+        // An I/O error means nothing if the log was truncated, moved, closed or shortened by retention, because its
+        // files may be gone.
         let has_changed = work.is_outdated() || first_segment() != began_at;
         match done {
             Err(CleanError::Io(_) | CleanError::Damaged { .. }) if has_changed => Err(CleanError::Stopped),
@@ -156,7 +162,8 @@ impl Work<'_> {
         let cleanable = &segments[..below(dirt.first_uncleanable).min(segments.len().saturating_sub(1))];
         let map = self.map_keys(cleanable, dirt)?;
         let end = map.latest() + 1;
-        // The latest records must be on disk before older ones of the same keys are removed. Otherwise a power failure could destroy both.
+        // The latest records must be on disk before older ones of the same keys are removed. Otherwise a power failure
+        // could destroy both.
         self.log.flush_for_good(end, self.now)?;
         self.report.first_dirty = dirt.first_dirty;
         self.report.end = end;
@@ -181,7 +188,8 @@ impl Work<'_> {
             rest = others;
         }
         self.log.cleaned_up_to(end, dirt.cuts);
-        // Reports the remaining bytes, so that many small logs cannot bypass the rate limit. The round is complete, so the answer does not matter.
+        // Reports the remaining bytes, so that many small logs cannot bypass the rate limit. The round is complete, so
+        // the answer does not matter.
         self.brake.moved(std::mem::take(&mut self.unbraked));
         Ok(())
     }
@@ -219,6 +227,7 @@ impl Work<'_> {
         Ok(map)
     }
 
+    /// Writes one new segment with what is kept of these segments, and replaces them with it.
     fn clean_group(
         &mut self,
         group: &[Arc<Segment>],
@@ -328,6 +337,7 @@ impl Work<'_> {
         }
     }
 
+    /// Whether the log was truncated, closed, has failed or has begun to move since the round started.
     fn is_outdated(&self) -> bool {
         self.log.usable().is_err() || !self.log.cleaning.is_current(self.cuts)
     }
@@ -417,6 +427,8 @@ fn write_batch(
 }
 
 impl Log {
+    /// The last batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
+    /// the log.
     fn last_of_producers(&self) -> HashMap<ProducerId, LastOf> {
         let writer = self.writer();
         let last = |(id, producer): (ProducerId, &crate::log::producers::Producer)| {

@@ -1,4 +1,7 @@
 //! A hash map from keys to their latest offsets, with a fixed size.
+//!
+//! It stores hashes instead of keys, so its memory does not depend on their length. Collisions of slots are resolved by
+//! linear probing.
 
 use ottla_base::record::seen::KeyHash;
 use ottla_base::types::Offset;
@@ -13,6 +16,7 @@ pub const ENTRY_BYTES: u64 = 24;
 pub struct OffsetMap {
     entries: Vec<Entry>,
     count: usize,
+    /// Number of keys at which the map counts as full.
     most: usize,
     latest: Offset,
 }
@@ -52,11 +56,12 @@ impl OffsetMap {
         entry[2].checked_sub(1).map(|offset| offset as Offset)
     }
 
-    /// The last offset that was added to the map; -1 at the beginning.
+    /// The offset up to which the log has been mapped, inclusive; -1 at the beginning.
     pub fn latest(&self) -> Offset {
         self.latest
     }
 
+    /// Notes that the log is mapped up to this offset, also if the last records had no key to add.
     pub fn set_latest(&mut self, offset: Offset) {
         self.latest = offset;
     }

@@ -29,6 +29,8 @@ impl Dirty {
         &self.log.name
     }
 
+    /// Runs one round. After an I/O error or damage, the log is not selected again for a while, or until the next
+    /// start.
     pub fn clean(&self, limits: &CleanerLimits, brake: &dyn Brake, now: Timestamp) -> Result<CleanReport, CleanError> {
         let done = self.log.clean(&self.dirt, limits, brake, now);
         match &done {
@@ -57,6 +59,7 @@ impl LogDirs {
     }
 }
 
+/// Reserves the log and returns it with its dirty ratio, if it is compacted and dirty enough.
 fn grab(hosted: &Hosted, now: Timestamp) -> Option<(f64, Dirty)> {
     let log = &hosted.log;
     let settings = log.settings();
@@ -79,7 +82,8 @@ fn grab(hosted: &Hosted, now: Timestamp) -> Option<(f64, Dirty)> {
 
 impl Log {
     pub(crate) fn facts(&self, settings: &LogSettings) -> io::Result<LogFacts> {
-        // The order matters: the segments are read last, so that they include the last stable offset, unless the log is truncated meanwhile.
+        // The order matters: the segments are read last, so that they include the last stable offset, unless the log is
+        // truncated meanwhile.
         let cuts = self.cleaning.cuts();
         let stable = self.last_stable_offset();
         let segments = self.segments();

@@ -14,10 +14,13 @@ pub struct Cleaning {
     cleaned_to: AtomicI64,
     /// No cleaner selects this log before this time.
     rests_until: AtomicI64,
+    /// Whether a cleaner has reserved the log.
     busy: AtomicBool,
-    /// How often the log was truncated. A cleaner that started before the last truncation must not replace any segments.
+    /// How often the log was truncated. A cleaner that started before the last truncation must not replace any
+    /// segments.
     cuts: AtomicU64,
-    /// Number of copies being made in other log dirs. The log is not compacted meanwhile: a copy could miss a tombstone but have the old value.
+    /// Number of copies being made in other log dirs. The log is not compacted meanwhile: a copy could miss a tombstone
+    /// but have the old value.
     copies: AtomicUsize,
 }
 
@@ -43,13 +46,14 @@ impl Cleaning {
         self.cuts() == cuts && self.copies.load(Ordering::Acquire) == 0
     }
 
-    /// The log was truncated. The caller holds the writer lock.
+    /// Notes that the log was truncated to `end`, which stops a running round. The caller holds the writer lock.
     pub(crate) fn cut_to(&self, end: Offset) {
         self.cuts.fetch_add(1, Ordering::AcqRel);
         self.cleaned_to.fetch_min(end, Ordering::AcqRel);
     }
 
-    /// Reserves the log for one cleaner, until `let_go`. Returns `false` if another cleaner has it or if it must not be compacted now.
+    /// Reserves the log for one cleaner, until `let_go`. Returns `false` if another cleaner has it or if it must not be
+    /// compacted now.
     pub(crate) fn grab(&self, now: Timestamp) -> bool {
         let may_begin = now >= self.rests_until.load(Ordering::Acquire) && self.copies.load(Ordering::Acquire) == 0;
         may_begin && !self.busy.swap(true, Ordering::AcqRel)

@@ -1,6 +1,7 @@
 //! Replaces segments with the compacted one that was made of them.
 //!
-//! A crash in between leaves either all old segments or the complete `.swap` files. The next start finishes the replacement.
+//! A crash in between leaves either all old segments or the complete `.swap` files. The next start finishes the
+//! replacement.
 
 use crate::log::replica::{Log, Writer};
 use crate::storage::cleaned::CleanedSegment;
@@ -45,6 +46,8 @@ impl Log {
         (same && from + old.len() < segments.len()).then_some(from..from + old.len())
     }
 
+    /// Puts the compacted segment in place of those at the indexes `place`. It renames `.cleaned` to `.swap`, then the
+    /// old files to `.deleted`, and then `.swap` to the final names.
     fn swap(
         &self,
         writer: &mut Writer,
@@ -57,8 +60,9 @@ impl Log {
         let outside = segments.iter().enumerate().filter(|(index, _)| !place.contains(index));
         self.expect_extent(outside.map(|(_, segment)| segment), &cleaned);
         cleaned.announce()?;
-        // A power failure may keep any subset of renames that were not flushed. So each step is flushed before the next one. Otherwise neither the old
-        // segments nor the compacted one might be left. Only writers of this partition wait for these flushes.
+        // A power failure may keep any subset of renames that were not flushed. So each step is flushed before the next
+        // one. Otherwise neither the old segments nor the compacted one might be left. Only writers of this partition
+        // wait for these flushes.
         sync_folder(&self.path())?;
         for (index, segment) in segments.iter().enumerate().take(place.end).skip(place.start) {
             let mut files = segment.set_aside()?;

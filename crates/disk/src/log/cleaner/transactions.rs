@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 pub struct Transactions {
     /// Transactions that are not known as aborted: the first offset of each producer since its last marker.
     committed: HashMap<ProducerId, Offset>,
+    /// Aborted transactions that have begun and whose marker has not been reached yet.
     aborted: HashMap<ProducerId, Aborted>,
     /// Aborted transactions that begin after the current position.
     ahead: BTreeMap<(Offset, ProducerId), AbortedTxn>,
@@ -33,6 +34,7 @@ pub struct Control {
 }
 
 impl Transactions {
+    /// Announces the aborted transactions of the part that is read next, from the transaction indexes.
     pub fn expect(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
         let keyed = aborted
             .into_iter()
@@ -40,6 +42,7 @@ impl Transactions {
         self.ahead.extend(keyed);
     }
 
+    /// Moves the aborted transactions that begin at or before `offset` from `ahead` to `aborted`.
     fn pass(&mut self, offset: Offset) {
         while let Some(entry) = self.ahead.first_entry().filter(|entry| entry.key().0 <= offset) {
             let txn = entry.remove();
@@ -67,6 +70,7 @@ impl Transactions {
         }
     }
 
+    /// Processes a control batch, which ends its producer's transaction if it is a marker.
     pub fn control(&mut self, batch: &Batch<'_>) -> Control {
         let header = &batch.header;
         self.pass(header.last_offset());
@@ -90,8 +94,9 @@ impl Transactions {
 }
 
 impl Transactions {
-    /// Handles an abort marker whose transaction is in no transaction index. If the producer has written records, the index has lost the entry, and it is
-    /// restored. The marker must stay: without it the transaction would seem to be open forever.
+    /// Handles an abort marker whose transaction is in no transaction index. If the producer has written records, the
+    /// index has lost the entry, and it is restored. The marker must stay: without it the transaction would seem to be
+    /// open forever.
     fn unlisted(&mut self, header: &BatchHeader) -> Control {
         let first_offset = self.committed.remove(&header.producer_id);
         Control {
@@ -100,7 +105,8 @@ impl Transactions {
                 producer_id: header.producer_id,
                 first_offset,
                 last_offset: header.base_offset,
-                // The lowest possible value. With a higher one, readers could stop searching for aborted transactions too early.
+                // The lowest possible value. With a higher one, readers could stop searching for aborted transactions
+                // too early.
                 last_stable_offset: first_offset,
             }),
         }

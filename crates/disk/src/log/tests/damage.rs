@@ -94,8 +94,8 @@ fn recovery_truncates_an_incomplete_batch_at_the_end() {
 
 #[test]
 fn a_corrupt_batch_becomes_unreadable_but_later_batches_are_kept() {
-    // Changes one field of the second batch: the value, the length, the offset (a bit higher, much higher, much lower), the epoch, the magic byte, the
-    // checksum.
+    // Changes one field of the second batch: the value, the length, the offset (a bit higher, much higher, much lower),
+    // the epoch, the magic byte, the checksum.
     for (at, bit) in [(100, 4), (11, 4), (7, 4), (3, 4), (7, 1), (15, 2), (16, 1), (18, 1)] {
         for flushed in [0, 6, 12] {
             let mut world = World::with(|settings| settings.index_interval_bytes = 1);

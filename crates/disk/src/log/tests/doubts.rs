@@ -45,7 +45,8 @@ impl Stopped {
         names.map(|name| self.world.path(&name)).collect()
     }
 
-    /// Opens the log twice, as if the first process had ended before it could copy anything. Then follows a leader that has all records.
+    /// Opens the log twice, as if the first process had ended before it could copy anything. Then follows a leader that
+    /// has all records.
     fn follow_a_whole_leader(mut self, clean: bool, case: &str) {
         self.world.reopen(clean, self.known);
         let known = Known {

@@ -719,7 +719,8 @@ fn the_folder_of_an_older_topic_with_the_same_name_does_not_count_as_lost() {
 fn a_partition_that_was_never_created_here_does_not_count_as_lost() {
     for is_killed_at_once in [false, true] {
         let broker = Broker::start();
-        // Without a mount id there is no extents file, and the checkpoint still lists the deleted log if the broker is killed at once.
+        // Without a mount id there is no extents file, and the checkpoint still lists the deleted log if the broker is
+        // killed at once.
         if is_killed_at_once && ottla_base::system::mount_id(&broker.path("one")).is_none() {
             return;
         }

@@ -8,8 +8,8 @@ use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::{Offset, Timestamp};
 use std::collections::HashSet;
 
-/// After any number of compactions of a random log, three things must hold: a consumer builds the same table, the remaining records are unchanged and in
-/// order, and the latest record of each key is among them.
+/// After any number of compactions of a random log, three things must hold: a consumer builds the same table, the
+/// remaining records are unchanged and in order, and the latest record of each key is among them.
 #[test]
 fn compaction_of_random_logs_keeps_the_latest_values_offsets_and_order() {
     for seed in 0..40u64 {

@@ -1,4 +1,5 @@
-//! Random changes of bytes, reproducible by a seed: the log must not panic or loop forever, and must accept new records.
+//! Random changes of bytes, reproducible by a seed: the log must not panic or loop forever, and must accept new
+//! records.
 
 use crate::log::How;
 use crate::log::tests::world::{Known, NOW, World, batch, produced};

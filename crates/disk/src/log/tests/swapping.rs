@@ -81,8 +81,8 @@ fn a_power_failure_between_the_file_renames_of_a_compaction_loses_no_records() {
 
 type Renames = Vec<(String, String)>;
 
-/// Undoes the renames after which the compacted segment was complete. Returns them in three steps: the new files become `.swap`, the old segments `.deleted`,
-/// and the new files get their final names.
+/// Undoes the renames after which the compacted segment was complete. Returns them in three steps: the new files become
+/// `.swap`, the old segments `.deleted`, and the new files get their final names.
 fn undo(world: &World) -> [Renames; 3] {
     let names = world.names();
     let first = "00000000000000000000";
