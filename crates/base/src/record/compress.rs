@@ -199,7 +199,10 @@ impl Write for Packer {
 /// compressed with its exact size.
 pub enum Zstd {
     /// All input so far fits into `ZSTD_HELD`, and nothing has been compressed yet.
-    Held { level: i32, plain: Vec<u8> },
+    Held {
+        level: i32,
+        plain: Vec<u8>,
+    },
     Streaming(zstd::Encoder<'static, Vec<u8>>),
 }
 
