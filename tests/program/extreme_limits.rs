@@ -25,7 +25,11 @@ const LIMIT_WORDS: [&str; 7] = [
 ];
 
 /// Keys that match `LIMIT_WORDS`, but whose largest value tells the cluster to wait for ever.
-const WAITS: [&str; 2] = ["replica.fetch.min.bytes", "group.consumer.max.assignment.interval.ms"];
+const WAITS: [&str; 3] = [
+    "replica.fetch.min.bytes",
+    "replica.fetch.wait.max.ms",
+    "broker.session.timeout.ms",
+];
 
 /// The smallest legal sizes of all buffers that records pass through.
 const SMALLEST_BUFFERS: [(&str, &str); 10] = [
@@ -100,7 +104,7 @@ fn use_every_part(limits: &[(&str, &str)]) {
     let configs = [
         ("leader.replication.throttled.replicas", throttled.as_str()),
         ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0"),
+        ("min.cleanable.dirty.ratio", "0.0"),
         ("segment.bytes", "1048576"),
     ];
     for (key, value) in configs {
