@@ -20,13 +20,9 @@ pub enum Missed {
 }
 
 impl Log {
-    /// Looks at batches from the leader before they are appended.
+    /// Looks at batches from the leader of a compacted partition before they are appended.
     pub fn missed_in(&self, records: &[u8], now: Timestamp) -> Missed {
-        let settings = self.settings();
-        if !settings.batches.compacted {
-            return Missed::Nothing;
-        }
-        let expired = now.saturating_sub(settings.delete_retention_ms);
+        let expired = now.saturating_sub(self.settings().delete_retention_ms);
         let mut missed = Missed::Nothing;
         let mut previous: Option<BatchHeader> = None;
         for header in batches(records).map(|batch| batch.header) {

@@ -55,7 +55,7 @@ impl Partition {
         let mut seen = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
-            if self.must_copy_anew(held, fetched, now) {
+            if self.must_copy_anew(held, fetched, now)? {
                 warn!(
                     "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                     self.topic, self.index
@@ -76,7 +76,8 @@ impl Partition {
             let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
             seen = committed > before;
-            if committed >= fetched.high_watermark {
+            // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
+            if held.is_in_isr && committed >= fetched.high_watermark {
                 self.copies_begun.store(0, Ordering::Relaxed);
             }
             log.advance_log_start(fetched.log_start)
@@ -88,23 +89,30 @@ impl Partition {
     }
 
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
-    fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> bool {
-        // A replica that may be elected has all committed records, and compaction removes no others.
-        if held.may_be_elected || fetched.records.is_empty() || !holds(Rule::CopyCompacted) {
-            return false;
-        }
+    fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let log = &held.log;
+        if fetched.records.is_empty() || !log.settings().batches.compacted || !holds(Rule::CopyCompacted) {
+            return Ok(false);
+        }
         if log.log_start() == log.end_offset() {
             self.copies_begun.fetch_add(1, Ordering::Relaxed);
-            return false;
+            return Ok(false);
         }
         let copies = self.copies_begun.load(Ordering::Relaxed);
-        match log.missed_in(&fetched.records, now) {
+        let has_missed = match log.missed_in(&fetched.records, now) {
             Missed::Nothing => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
             Missed::Perhaps => copies == 0,
             Missed::Outcome => copies < MOST_COPIES,
+        };
+        if has_missed && held.is_in_isr {
+            // Compaction removes only records that the whole ISR has. So this broker's metadata is outdated, for example
+            // because its process was suspended.
+            let message = "it is too far behind, and copies the log again once it has left the ISR";
+            return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
+        // An eligible replica stays eligible until it is in sync, so it can neither wait nor give up its records.
+        Ok(has_missed && !held.may_be_elected)
     }
 
     /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require more.
@@ -276,11 +284,16 @@ mod tests {
                 log_start: 0,
             }
         };
+        let with_isr = |isr: &[NodeId]| metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
+        };
         for (case, next, now, isr, end) in [
-            ("no gap", 1, RETENTION_MS, vec![LEADER], 2),
-            ("a gap of recent records", 5, RETENTION_MS - 1, vec![LEADER], 6),
-            ("a gap of old records", 5, RETENTION_MS, vec![LEADER], 0),
-            ("it may be elected", 5, RETENTION_MS, vec![LEADER, OWN], 6),
+            ("no gap", 1, RETENTION_MS, &[LEADER][..], Some(2)),
+            ("a gap of recent records", 5, RETENTION_MS - 1, &[LEADER], Some(6)),
+            ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
+            ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
         ] {
             let folder = Scratch::make().unwrap();
             let mut settings = LogSettings::default();
@@ -289,16 +302,14 @@ mod tests {
             let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
             let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
             let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
-            partition.follow_metadata(&metadata::Partition {
-                leader: LEADER,
-                leader_epoch: 1,
-                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr)
-            });
+            partition.follow_metadata(&with_isr(&[LEADER, OWN]));
             partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
-            let standing = partition.append_fetched(1, &fetched(next, 10), now).unwrap();
-            assert_eq!(standing.end, end, "{case}");
-            if end == 0 {
-                let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 10), now).unwrap().end);
+            partition.follow_metadata(&with_isr(isr));
+            let standing = partition.append_fetched(1, &fetched(next, 10), now);
+            assert_eq!(standing.ok().map(|standing| standing.end), end, "{case}");
+            if end == Some(0) {
+                // The leader's high watermark is 0, as after a start without its checkpoint.
+                let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
                 assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
             }
         }

@@ -34,7 +34,7 @@ pub struct Partition {
     pub(super) waiters: Waiters,
     /// Fetches of followers that wait for new records.
     followers_waiting: Waiters,
-    /// How often this follower has begun with an empty log since it last caught up with the leader.
+    /// How often this follower has begun with an empty log since it was last in sync.
     pub(super) copies_begun: AtomicU32,
 }
 
@@ -44,6 +44,8 @@ pub(super) struct Held {
     pub role: Role,
     /// Whether the controller may elect this replica.
     pub may_be_elected: bool,
+    /// Whether the metadata has this replica in the ISR.
+    pub is_in_isr: bool,
     /// The log dir of this replica according to the controller.
     pub directory: Option<Uuid>,
     /// Set only if this broker is the leader and the partition has other replicas.
@@ -111,6 +113,7 @@ impl Partition {
             log,
             role,
             may_be_elected: false,
+            is_in_isr: false,
             directory: None,
             leader: None,
         };
@@ -167,6 +170,7 @@ impl Partition {
         }
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
+        held.is_in_isr = known.isr.contains(&self.brokers.own);
         held.directory = known.directory_of(self.brokers.own);
         held.leader = match held.leader.take() {
             _ if !role.leads || known.replicas.len() == 1 => None,
