@@ -67,6 +67,8 @@ struct FoundFolder {
     topic: String,
     partition: PartitionId,
     is_future: bool,
+    /// Whether it is a copy whose log was found, too. Without that log, the copy may hold the only remaining records.
+    has_original: bool,
     checkpoints: Arc<Checkpoints>,
 }
 
@@ -115,6 +117,11 @@ impl LogDirs {
                 }
             }
         }
+        let logs = found.iter().filter(|folder| !folder.is_future);
+        let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
+        for folder in &mut found {
+            folder.has_original = folder.is_future && folders.contains(&(folder.topic.clone(), folder.partition));
+        }
         let shared = Mutex::new(report);
         self.found.store(found.len(), Ordering::Relaxed);
         self.on_threads(threads_per_dir, &found, |folder| {
@@ -126,8 +133,6 @@ impl LogDirs {
             // Some logs of this dir may have been opened before it failed.
             self.fail(dir);
         }
-        let folders = found.into_iter().filter(|folder| !folder.is_future);
-        let folders: HashSet<TopicPartition> = folders.map(|folder| (folder.topic, folder.partition)).collect();
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             match self.lost_folders(dir, &folders, catalogue) {
                 Ok(lost) => report.doubtful.extend(lost),
@@ -247,6 +252,7 @@ impl LogDirs {
                 topic,
                 partition,
                 is_future,
+                has_original: false,
                 checkpoints: checkpoints.clone(),
             });
         }
@@ -389,11 +395,11 @@ impl LogDirs {
             let log = Log::create_at(place(), catalogue.settings(&found.topic), 0, now)?;
             Ok(Opened::Log(Box::new(log), OpenReport::default()))
         };
-        if found.is_future && !how.clean && how.extent_at_stop.is_none() {
+        if found.has_original && !how.clean && how.extent_at_stop.is_none() {
             return begin_again();
         }
         let (log, report) = Log::open(place(), catalogue.settings(&found.topic), &how)?;
-        if found.is_future && report.lost_from.is_some() {
+        if found.has_original && report.lost_from.is_some() {
             log.retire();
             drop(log);
             return begin_again();

@@ -168,7 +168,9 @@ impl Hosting {
         let mut orphans = self.dirs.orphans();
         orphans.retain(|copy| {
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
-            known.and_then(|known| known.directory_of(self.node_id)) == copy.dir.id()
+            let known = known.filter(|known| known.directory_of(self.node_id) == copy.dir.id());
+            // Without other replicas, records that the copy lacks could not be fetched again.
+            known.is_some_and(|known| known.replicas.len() > 1 || !self.dirs.await_original(copy))
         });
         for copy in &orphans {
             let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
@@ -448,6 +450,8 @@ impl Hosting {
         if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
             // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement, this replica would begin anew in the old
             // one and could be elected without its records. The other replicas would then truncate theirs.
+            // From then on the copy takes the place of a lost log, so it must survive a power failure.
+            copy.flush(copy.end_offset(), now)?;
             self.report_dir(replica, directory);
             return Ok(0);
         }

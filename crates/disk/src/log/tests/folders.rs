@@ -834,3 +834,23 @@ fn leader_epochs_that_kafka_has_begun_anew_do_not_move_the_log_start() {
     let (broker, _) = broker.restart(true);
     assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 0, "the file was repaired");
 }
+
+#[test]
+fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    std::fs::remove_dir_all(broker.path("one/t-0")).unwrap();
+    let (broker, _) = broker.restart(false);
+    let orphan = broker.dirs.orphans().pop().unwrap();
+    assert_eq!(orphan.log.end_offset(), 20);
+    assert!(!broker.dirs.await_original(&orphan), "no log dir is offline");
+    broker.dirs.fail(&broker.dirs.dirs()[0]);
+    assert!(broker.dirs.await_original(&orphan));
+    let made = broker
+        .dirs
+        .get_or_create(("t", 0), TOPIC_ID, Choice::FewestLogs, settings(), NOW);
+    assert!(made.is_err(), "it must not begin again at offset 0");
+}
