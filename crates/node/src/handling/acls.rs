@@ -1,4 +1,7 @@
 //! Shared by CreateAcls, DescribeAcls and DeleteAcls.
+//!
+//! Each element of an ACL or of a filter is a code of one byte on the wire. A request with the code UNKNOWN gets no
+//! response: its connection is closed.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ClientSecurity, ControllerAccess, ControllerAt};
@@ -15,8 +18,8 @@ pub fn is_disabled(controller: &ControllerAccess, security: &ClientSecurity) -> 
     matches!(controller.at, ControllerAt::Here(_)) && security.authorizer.is_none()
 }
 
-/// Creates a filter; `None` if a code is unknown. `codes`: resource type, pattern type, operation and permission. `names`: name of the resource,
-/// principal and host.
+/// Creates a filter; `None` if a code is unknown. `codes`: resource type, pattern type, operation and permission.
+/// `names`: name of the resource, principal and host.
 pub fn filter<'a>(codes: [i8; 4], names: [&'a Option<CompactString>; 3]) -> Option<Filter<'a>> {
     let [resource_type, pattern_type, operation, permission] = codes;
     let [resource_name, principal, host] = names.map(|name| name.as_deref());

@@ -1,4 +1,8 @@
-//! Shared by AlterConfigs and IncrementalAlterConfigs: decides which resources this broker handles itself, and which go to the controller.
+//! Shared by AlterConfigs and IncrementalAlterConfigs: decides which resources this broker handles itself, and which go
+//! to the controller.
+//!
+//! A handler calls `judge_all`, sends the resources that are left to the controller, and merges both results with
+//! `answer_all`.
 
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -30,7 +34,8 @@ pub fn judge_broker(cx: &Context, changes: &[Change], check: impl FnOnce() -> Re
     }
 }
 
-/// A login that cannot be parsed would lock out all users of the listener, including the administrator who wants to correct it.
+/// A login that cannot be parsed would lock out all users of the listener, including the administrator who wants to
+/// correct it.
 fn check_logins(changes: &[Change]) -> Result<(), ConfigError> {
     let logins = changes
         .iter()
@@ -43,8 +48,8 @@ fn check_logins(changes: &[Change]) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Decides which resources this broker handles. Returns the verdicts in the order of the resources, and the resources that are left to the
-/// controller.
+/// Decides which resources this broker handles. Returns the verdicts in the order of the resources, and the resources
+/// that are left to the controller.
 pub fn judge_all<T: Clone>(
     resources: &[T],
     named: impl Fn(&T) -> (i8, &CompactString),
@@ -96,6 +101,7 @@ pub fn answer_all<T, A>(
     answers.collect()
 }
 
+/// The verdict for a resource whose type this API cannot alter.
 pub fn unknown_type(number: i8) -> Verdict {
     Verdict::Settled(Err(ConfigError::BadRequest(format!("Unknown resource type {number}"))))
 }

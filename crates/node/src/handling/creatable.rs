@@ -8,6 +8,7 @@ use ottla_decisions::metadata::Image;
 use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use std::sync::Arc;
 
+/// The entry for a CreateTopics request that creates this topic automatically.
 pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
     let int = |key: &str| config.values().int(key);
     let (prefix, configs) = match name.as_str() {
@@ -64,7 +65,8 @@ fn segments(size: i32) -> (&'static str, String) {
     ("segment.bytes", size.to_string())
 }
 
-/// Settings of an ordinary topic. Values that are not set on this broker are left to the controller, whose defaults may differ.
+/// Settings of an ordinary topic. Values that are not set on this broker are left to the controller, whose defaults may
+/// differ.
 fn of_clients(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
     let is_set = |key: &str| config.given().contains_key(key);
     CreatableTopic {
@@ -83,12 +85,14 @@ fn of_clients(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
     }
 }
 
+/// The protocol has 16 bits for a replication factor. A larger value becomes the largest possible one, not a negative
+/// one.
 fn to_short(value: i32) -> i16 {
     i16::try_from(value).unwrap_or(i16::MAX)
 }
 
-/// Creates an internal topic if it does not exist yet, and returns the current metadata. The topic is missing there if it could not be created in
-/// time.
+/// Creates an internal topic if it does not exist yet, and returns the current metadata. The topic is missing there if
+/// it could not be created in time.
 pub async fn image_with(cx: &Context, metadata: &Metadata, controller: &ControllerAccess, topic: &str) -> Arc<Image> {
     let image = metadata.image();
     if image.topic(topic).is_some() {

@@ -1,5 +1,8 @@
-//! Shared by Produce and TxnOffsetCommit: before a transaction writes to a partition for the first time, the transaction's coordinator is asked
-//! whether the partition belongs to it (KIP-890).
+//! Shared by Produce and TxnOffsetCommit: before a transaction writes to a partition for the first time, the
+//! transaction's coordinator is asked whether the partition belongs to it (KIP-890).
+//!
+//! Without this check, a delayed write could arrive after the marker of its transaction. It would open a transaction
+//! that no coordinator ever ends, and consumers with `read_committed` would be stuck there.
 
 use crate::replication::partition::Partition;
 use crate::replication::transactions::{Beginner, Proof};
@@ -37,6 +40,7 @@ pub struct Writer<'a> {
 /// A partition that a transaction writes to.
 pub struct Written {
     pub partition: Arc<Partition>,
+    /// Sequence number of the first record in the batch.
     pub first_sequence: i32,
 }
 
@@ -56,8 +60,8 @@ pub async fn enlist(coordinators: &Coordination, image: &Image, writer: &Writer<
     let began = Instant::now();
     loop {
         let proven = ask(coordinators, image, writer, written).await;
-        // The previous transaction of this producer is still being completed. Waiting for that here is cheaper than letting the producer send its
-        // records again.
+        // The previous transaction of this producer is still being completed. Waiting for that here is cheaper than
+        // letting the producer send its records again.
         let is_early = proven.contains(&Err(ErrorCode::ConcurrentTransactions));
         if !adds || !is_early || began.elapsed() >= patience {
             return proven;
@@ -66,6 +70,7 @@ pub async fn enlist(coordinators: &Coordination, image: &Image, writer: &Writer<
     }
 }
 
+/// One attempt, with at most one request to the coordinator for all partitions.
 async fn ask(coordinators: &Coordination, image: &Image, writer: &Writer<'_>, written: &[Written]) -> Proven {
     let now = coordinators.clock.now();
     let begin = |written: &Written| {
@@ -92,6 +97,7 @@ async fn ask(coordinators: &Coordination, image: &Image, writer: &Writer<'_>, wr
     };
     let proven = written.iter().zip(begun).map(|(written, begun)| {
         let Some(proof) = begun? else {
+            // The log did not ask for a verification, so the batch needs no proof.
             return Ok(Proof::Missing);
         };
         let place = (written.partition.topic.clone(), written.partition.index);

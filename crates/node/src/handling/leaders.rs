@@ -1,4 +1,6 @@
 //! Adds the current leader and its address to errors of a broker that does not lead a partition (KIP-951).
+//!
+//! With these hints, a producer or consumer can go to the new leader at once, without a Metadata request in between.
 
 use crate::services::Metadata;
 use crate::session::peer::Peer;

@@ -1,4 +1,7 @@
 //! Shared by the handlers for the metadata quorum: checks of the cluster id, the sender and the epoch.
+//!
+//! The quorum here has a single voter, so nothing is ever elected or changed. Its requests are still checked in full,
+//! so that Kafka's tools and nodes get the errors that they expect.
 
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use crate::services::{ControllerAccess, ControllerAt};
@@ -9,6 +12,7 @@ use ottla_decisions::controller::Refusal;
 use ottla_decisions::metadata::feature::KRAFT_VERSION;
 use std::fmt;
 
+/// The topic name by which requests refer to the metadata log. Its only partition is 0.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The metadata quorum, if this node is its leader.
@@ -31,6 +35,7 @@ pub struct LeaderEndpoint {
     pub port: u16,
 }
 
+/// Returns `None` if the controller advertises no endpoint for the client's listener.
 pub fn leader_endpoint(cx: &Context, quorum: &QuorumHandle) -> Option<LeaderEndpoint> {
     let endpoint = quorum.endpoint(&cx.peer.listener)?;
     Some(LeaderEndpoint {
@@ -105,7 +110,8 @@ pub fn is_addressee(quorum: &QuorumHandle, id: NodeId, directory: Uuid) -> bool 
     id < 0 || (id == status.leader_id && same_disk)
 }
 
-/// Checks which leader another node has named. This node is the only voter, so the leader can only be this node, in its own epoch.
+/// Checks which leader another node has named. This node is the only voter, so the leader can only be this node, in its
+/// own epoch.
 pub fn check_leader_claim(quorum: &QuorumHandle, leader: NodeId, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     let status = quorum.status();
     if (leader, epoch) == (status.leader_id, status.leader_epoch) {
@@ -146,7 +152,8 @@ impl fmt::Display for Voters {
 }
 
 impl Voters {
-    /// Returns an error if the voters cannot be changed. That needs `kraft.version` 1, with which they are stored in the log.
+    /// Returns an error if the voters cannot be changed. That needs `kraft.version` 1, with which they are stored in
+    /// the log.
     pub fn changeable(&self, change: Change) -> Result<(), Refusal> {
         if self.kraft_version > 0 {
             return Ok(());

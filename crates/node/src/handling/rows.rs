@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// The rows of a response, in the order in which their keys first appear in the request. A repeated key has only one row.
+/// The rows of a response, in the order in which their keys first appear in the request. A repeated key has only one
+/// row.
 pub struct Rows<K, R> {
     rows: Vec<R>,
+    /// The index in `rows` for each key.
     places: HashMap<K, usize>,
 }
 

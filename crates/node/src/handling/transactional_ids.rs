@@ -4,8 +4,8 @@ use crate::services::{Coordination, Metadata};
 use ottla_base::types::{ErrorCode, ProducerId};
 use ottla_decisions::transaction::{Command, Producer, Reply};
 
-/// Runs a command and returns the producer's id and epoch after it. If the coordinator needs an unused producer id for that, runs the command again
-/// with one.
+/// Runs a command and returns the producer's id and epoch after it. If the coordinator needs an unused producer id for
+/// that, runs the command again with one.
 pub async fn producer_after(
     metadata: &Metadata,
     coordinators: &Coordination,

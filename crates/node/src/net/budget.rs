@@ -1,4 +1,5 @@
-//! `queued.max.request.bytes`: limits the memory that the requests of all connections use together. At the limit, no further requests are read.
+//! `queued.max.request.bytes`: limits the memory that the requests of all connections use together. At the limit, no
+//! further requests are read.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -7,7 +8,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The limit, shared by all connections of the broker or of the controller.
 #[derive(Clone)]
 pub struct Budget {
+    /// One permit for each byte that is not in use.
     free: Arc<Semaphore>,
+    /// The limit in bytes.
     whole: usize,
 }
 
@@ -16,7 +19,8 @@ pub struct Share {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The bytes of a request with its share of the budget. The share becomes free once all references to the bytes are dropped.
+/// The bytes of a request with its share of the budget. The share becomes free once all references to the bytes are
+/// dropped.
 struct Paid {
     bytes: Bytes,
     _share: Share,

@@ -1,6 +1,10 @@
 //! A pool of receive buffers. A connection holds a buffer only while it contains a part of a request.
 //!
-//! Mapping fresh memory for each large request costs more than receiving it, so a limited number of unused buffers is kept.
+//! Mapping fresh memory for each large request costs more than receiving it, so a limited number of unused buffers is
+//! kept.
+//!
+//! Frames are slices of these buffers and are not copied. So a buffer can be used again only when no request refers to
+//! it any more.
 
 use bytes::BytesMut;
 use ottla_base::locks::Mutex;
@@ -32,6 +36,8 @@ impl Buffers {
         self.take_from(&self.large, 4 * SMALL)
     }
 
+    /// Returns a buffer to the pool, and discards its content. It is freed instead if it is too large or the pool is
+    /// full.
     pub fn give_back(&self, mut buffer: BytesMut) {
         buffer.clear();
         // This fails if a request still uses the memory. Then the buffer is not kept.

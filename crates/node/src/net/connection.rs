@@ -1,8 +1,9 @@
 //! One client connection: reads requests in order, and responds to each one before it handles the next.
 //!
-//! Kafka mutes a connection while it handles a request, and clients rely on that to read their own writes. There is one exception: while a Produce
-//! request waits for followers, the next Produce request is appended. Responses keep the order of the requests even then (`later.rs`). Small
-//! responses to requests that arrived together are sent together, unless one of them has to wait for something.
+//! Kafka mutes a connection while it handles a request, and clients rely on that to read their own writes. There is one
+//! exception: while a Produce request waits for followers, the next Produce request is appended. Responses keep the
+//! order of the requests even then (`later.rs`). Small responses to requests that arrived together are sent together,
+//! unless one of them has to wait for something.
 
 use crate::api;
 use crate::net::budget::Budget;
@@ -29,18 +30,20 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-/// The buffer of a large frame grows as bytes arrive, in steps of at least this size. So a client cannot make the broker allocate memory by just
-/// claiming a large frame.
+/// The buffer of a large frame grows as bytes arrive, in steps of at least this size. So a client cannot make the
+/// broker allocate memory by just claiming a large frame.
 const GROWTH: usize = 1 << 20;
 
 /// Limits for each connection of a listener.
 #[derive(Clone, Copy)]
 pub struct Limits {
+    /// `socket.request.max.bytes`.
     pub largest_frame: usize,
     /// Largest frame accepted before the client has authenticated.
     pub largest_before: usize,
     /// Delay after a failed login.
     pub penalty: Duration,
+    /// `connections.max.idle.ms`. It also limits how long one request may wait.
     pub idle: Duration,
 }
 
@@ -50,8 +53,10 @@ pub struct Connection {
     pub peer: Arc<Peer>,
     pub services: Arc<Services>,
     pub buffers: Arc<Buffers>,
+    /// The memory limit for requests, `queued.max.request.bytes`; `None` if it is not set.
     pub budget: Option<Budget>,
     pub limits: Limits,
+    /// Counts this connection towards the connection limits, and tells when it has to make room for another one.
     pub place: ConnectionSlot,
     /// Whether the client has to authenticate with SASL.
     pub authenticates: bool,
@@ -62,8 +67,8 @@ pub struct Connection {
 /// Time limit for the whole login exchange.
 const LOGIN: Duration = Duration::from_secs(60);
 
-/// How long a client that sends without pause is served before other clients on its thread get their turn. A new client has to wait for a few turns
-/// of each busy client, which takes some ten milliseconds with 64 of them.
+/// How long a client that sends without pause is served before other clients on its thread get their turn. A new client
+/// has to wait for a few turns of each busy client, which takes some ten milliseconds with 64 of them.
 const TURN: Duration = Duration::from_micros(200);
 
 /// Received bytes that are not processed yet.
@@ -76,8 +81,8 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// Lets other clients run once this one has used up its `TURN`. The runtime does not do that by itself, because reading bytes that have arrived
-    /// never waits.
+    /// Lets other clients run once this one has used up its `TURN`. The runtime does not do that by itself, because
+    /// reading bytes that have arrived never waits.
     async fn give_way(&mut self) {
         match self.busy_since {
             None => self.busy_since = Some(Instant::now()),
@@ -95,6 +100,7 @@ enum Failure {
     Io(io::Error),
     /// Size of a frame, and the largest size that is allowed.
     BadSize(i32, usize),
+    /// The client sent nothing for too long, did not finish its login in time, or its request waited for too long.
     Idle,
 }
 
@@ -149,8 +155,8 @@ impl Connection {
         }
     }
 
-    /// Authenticates the client. Returns `None` if the connection has to be closed. `first` is a request that was read already, and `before` is the
-    /// current session if the client authenticates again.
+    /// Authenticates the client. Returns `None` if the connection has to be closed. `first` is a request that was read
+    /// already, and `before` is the current session if the client authenticates again.
     async fn authenticate(
         &self,
         mut first: Option<Bytes>,
@@ -177,7 +183,8 @@ impl Connection {
                 }
             };
             let next = timeout_at(deadline, next).await;
-            // The deadline is also checked here, because `timeout_at` never expires for a client that sends without pause.
+            // The deadline is also checked here, because `timeout_at` never expires for a client that sends without
+            // pause.
             if Instant::now() >= deadline {
                 return Err(Failure::Idle);
             }
@@ -224,20 +231,26 @@ impl Connection {
         self.services.security.logins.count(&self.peer.listener, outcome);
     }
 
+    /// The main loop: reads a request, handles it, and sends or queues its response. `session` is `None` on a listener
+    /// without SASL.
     async fn serve_frames(&self, mut incoming: Incoming, mut session: Option<Session>) -> Result<(), Failure> {
+        // `unsent` has finished responses that wait to share a write with the next one. `later` has responses that wait
+        // for followers, and those behind them.
         let (mut unsent, mut later) = (Vec::new(), Later::default());
         let mut peer = self.peer.clone();
         loop {
-            // With `queued.max.request.bytes`, pending responses are sent before more requests are read. Otherwise requests that wait for followers
-            // could use up that memory, and the fetches of these followers could not be read.
+            // With `queued.max.request.bytes`, pending responses are sent before more requests are read. Otherwise
+            // requests that wait for followers could use up that memory, and the fetches of these followers could not
+            // be read.
             while self.budget.is_some() && !later.is_empty() {
                 self.send_next(&mut later).await?;
             }
             let next = self
                 .meanwhile(&mut later, self.next_frame(&mut incoming, self.limits.largest_frame))
                 .await?;
-            // A Produce request may be handled while earlier ones wait for followers. Other requests might read what was written, so they wait until
-            // all pending responses are sent. The same holds when the client has closed its side, because it may still read the responses.
+            // A Produce request may be handled while earlier ones wait for followers. Other requests might read what
+            // was written, so they wait until all pending responses are sent. The same holds when the client has closed
+            // its side, because it may still read the responses.
             let goes_on = matches!(&next, Ok(Some(frame)) if api::is_produce(frame));
             while !later.is_empty() && (!goes_on || later.is_full()) {
                 self.send_next(&mut later).await?;
@@ -245,10 +258,13 @@ impl Connection {
             let Some(frame) = next? else { return Ok(()) };
             self.place.used();
             if let Some(held) = &session {
+                // Re-authentication (KIP-368): the client begins a new login on the open connection before its session
+                // expires.
                 if authentication::is_handshake(&frame) && held.may_begin_again() {
                     self.send(std::mem::take(&mut unsent)).await?;
                     session = self.authenticate(Some(frame), session, &mut incoming).await?;
-                    // The principal has the same name, but the client may have used other credentials, such as a delegation token.
+                    // The principal has the same name, but the client may have used other credentials, such as a
+                    // delegation token.
                     match &session {
                         Some(again) => peer = again.peer.clone(),
                         None => return Ok(()),
@@ -279,15 +295,19 @@ impl Connection {
                     return Ok(());
                 }
             }
+            // The client has exceeded a quota. It gets its response first, and is then not read for the throttle time
+            // (KIP-219).
             if peer.muted_ms() > 0 {
                 self.send(std::mem::take(&mut unsent)).await?;
-                // The pending responses also contain the throttle time, so they are sent before the connection is muted.
+                // The pending responses also contain the throttle time, so they are sent before the connection is
+                // muted.
                 while !later.is_empty() {
                     self.send_next(&mut later).await?;
                 }
                 self.patiently(sleep(peer.silence())).await?;
             }
-            // The response may wait and be sent together with the next one, unless requests of other clients could delay the next one.
+            // The response may wait and be sent together with the next one, unless requests of other clients could
+            // delay the next one.
             let free = self.budget.is_none() && later.is_empty();
             let may_wait = free && send::is_small(&unsent) && self.has_frame(incoming.buffer.as_ref());
             if !may_wait && !unsent.is_empty() {
@@ -296,8 +316,8 @@ impl Connection {
         }
     }
 
-    /// Closes an idle connection after `connections.max.idle.ms`, as Kafka does, even if the client asked for a longer wait: it may be gone, and
-    /// would keep its connection slot.
+    /// Closes an idle connection after `connections.max.idle.ms`, as Kafka does, even if the client asked for a longer
+    /// wait: it may be gone, and would keep its connection slot.
     async fn patiently<T>(&self, waiting: impl Future<Output = T>) -> Result<T, Failure> {
         let mut waiting = pin!(waiting);
         tokio::select! {
@@ -309,17 +329,19 @@ impl Connection {
         timeout(self.limits.idle, waiting).await.map_err(|_| Failure::Idle)
     }
 
+    /// Sends responses. Fails if the client reads nothing for `connections.max.idle.ms`.
     async fn send(&self, parts: Vec<Part>) -> io::Result<()> {
         send::send(&self.stream, parts, self.limits.idle).await
     }
 
+    /// Waits for the oldest pending response and sends it, together with those that are ready behind it.
     async fn send_next(&self, later: &mut Later) -> Result<(), Failure> {
         let parts = self.patiently(later.next()).await?;
         Ok(self.send(parts).await?)
     }
 
-    /// Sends to a client that may not have authenticated. Such a client might never read the response, so there is a deadline. Bytes that are already
-    /// in the socket buffer are sent even after the deadline.
+    /// Sends to a client that may not have authenticated. Such a client might never read the response, so there is a
+    /// deadline. Bytes that are already in the socket buffer are sent even after the deadline.
     async fn send_until(&self, deadline: Instant, parts: Vec<Part>) -> Result<(), Failure> {
         let sent = timeout_at(deadline, self.send(parts)).await;
         Ok(sent.map_err(|_| Failure::Idle)??)
@@ -343,8 +365,8 @@ impl Connection {
         }
     }
 
-    /// Sends `parts` while `doing` continues, and returns the result of `doing` if it finishes first. `doing` is not paused while the client reads
-    /// slowly, because it may hold a permit that other requests wait for.
+    /// Sends `parts` while `doing` continues, and returns the result of `doing` if it finishes first. `doing` is not
+    /// paused while the client reads slowly, because it may hold a permit that other requests wait for.
     async fn send_beside<T>(
         &self,
         parts: Vec<Part>,
@@ -358,8 +380,8 @@ impl Connection {
         }
     }
 
-    /// Handles a request. If it is not done once all other ready tasks of this thread had their turn, the unsent responses to earlier requests are
-    /// sent first.
+    /// Handles a request. If it is not done once all other ready tasks of this thread had their turn, the unsent
+    /// responses to earlier requests are sent first.
     async fn answer(&self, peer: &Arc<Peer>, frame: Bytes, unsent: &mut Vec<Part>) -> Result<Outcome, Failure> {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
@@ -378,6 +400,7 @@ impl Connection {
         answering.await
     }
 
+    /// Whether the next request has arrived completely, so that it can be handled without waiting for the client.
     fn has_frame(&self, buffer: Option<&BytesMut>) -> bool {
         buffer.is_some_and(|buffer| match frame_size(buffer, self.limits.largest_frame) {
             Ok(Some(size)) => buffer.len() >= 4 + size,
@@ -391,6 +414,7 @@ impl Connection {
         let (mut share, mut has_waited) = (None, false);
         loop {
             if let Some(size) = frame_size(&buffer, largest)? {
+                // The memory is reserved as soon as the size is known, before the rest of the frame is read.
                 if let (Some(budget), None) = (&self.budget, &share) {
                     share = budget.share(size).await;
                 }
@@ -427,10 +451,11 @@ impl Connection {
         }
     }
 
-    /// Makes room for more bytes of a frame of `whole` bytes. The buffer grows with the bytes that have arrived, not at once to the size that the
-    /// frame claims.
+    /// Makes room for more bytes of a frame of `whole` bytes. The buffer grows with the bytes that have arrived, not at
+    /// once to the size that the frame claims.
     fn with_room(&self, mut buffer: BytesMut, whole: usize) -> BytesMut {
         if buffer.capacity() > buffer.len() && buffer.capacity() >= whole.min(SMALL) {
+            // There is room left, and a small frame fits into the buffer as a whole.
             return buffer;
         }
         if whole > SMALL && buffer.capacity() <= SMALL {
@@ -476,7 +501,8 @@ fn frame_size(buffer: &BytesMut, largest: usize) -> Result<Option<usize>, Failur
     }
 }
 
-/// Maximum number of bytes to read next. A large frame is read to its end and not beyond, so that it stays in one piece of memory.
+/// Maximum number of bytes to read next. A large frame is read to its end and not beyond, so that it stays in one piece
+/// of memory.
 fn wanted(buffer: &BytesMut) -> usize {
     let free = buffer.capacity() - buffer.len();
     match buffer

@@ -1,8 +1,9 @@
-//! Limits for connections: `max.connections` and `max.connection.creation.rate` for the node and each listener, and `max.connections.per.ip` with its
-//! overrides.
+//! Limits for connections: `max.connections` and `max.connection.creation.rate` for the node and each listener, and
+//! `max.connections.per.ip` with its overrides.
 //!
-//! At `max.connections`, no connection is accepted until another one closes. Only the listener between brokers may exceed this limit, up to the
-//! system's limit of open files. To make room again, the connections on other listeners that were idle for longest are closed.
+//! At `max.connections`, no connection is accepted until another one closes. Only the listener between brokers may
+//! exceed this limit, up to the system's limit of open files. To make room again, the connections on other listeners
+//! that were idle for longest are closed.
 
 use crate::net::pace::{Pace, Window};
 use ottla_base::config::BrokerConfig;
@@ -26,7 +27,8 @@ const UNLIMITED: usize = i32::MAX as usize;
 /// Time limit for authentication while more than half of the connections of the node or the listener are in use.
 const HURRY: Duration = Duration::from_secs(5);
 
-/// Counts and limits connections. The listeners of a broker share one instance, and those of a controller share another.
+/// Counts and limits connections. The listeners of a broker share one instance, and those of a controller share
+/// another.
 pub struct Quotas {
     began: Instant,
     state: Mutex<State>,
@@ -34,6 +36,7 @@ pub struct Quotas {
     changed: Notify,
 }
 
+/// The current connections, counted in each way for which there is a limit.
 #[derive(Default)]
 struct State {
     limits: Arc<Limits>,
@@ -42,9 +45,11 @@ struct State {
     by_address: HashMap<IpAddr, usize>,
     /// Open connections, without those that were told to close.
     guests: HashMap<u64, Arc<OpenConnection>>,
+    /// The key that the latest connection got in `guests`.
     next_guest: u64,
     /// Connections that were told to close and are still counted.
     leaving: usize,
+    /// The rate of new connections on all listeners except the protected one.
     pace: Pace,
     pace_by_listener: HashMap<Arc<str>, Pace>,
 }
@@ -61,9 +66,12 @@ pub struct Limits {
     rate: usize,
     rate_by_listener: HashMap<Arc<str>, usize>,
     window: Window,
+    /// `max.connections.per.ip`, for addresses that have no entry in `by_address`.
     usual_per_address: usize,
+    /// `max.connections.per.ip.overrides`, with the host names resolved.
     by_address: HashMap<IpAddr, usize>,
-    /// The listener between brokers, whose connections are never closed to make room. `None` if it is the only listener.
+    /// The listener between brokers, whose connections are never closed to make room. `None` if it is the only
+    /// listener.
     protected: Option<Arc<str>>,
 }
 
@@ -89,10 +97,12 @@ pub struct OpenConnection {
     listener: Arc<str>,
     /// Time of the last request, in nanoseconds since `Quotas::began`.
     last_used: AtomicU64,
+    /// Notified to make the connection close.
     leave: Notify,
 }
 
 impl Limits {
+    /// Reads the limits from the configuration. This may wait for DNS, because overrides can name hosts.
     pub async fn of(config: &BrokerConfig) -> Limits {
         let count = |limit: i32| usize::try_from(limit).unwrap_or(0);
         let mut by_address = HashMap::new();
@@ -133,7 +143,8 @@ impl Limits {
         }
     }
 
-    /// Applies the system's limit of `most` connections in total. With more, there would be no file descriptors left for logs.
+    /// Applies the system's limit of `most` connections in total. With more, there would be no file descriptors left
+    /// for logs.
     pub fn within(self, most: usize) -> Limits {
         // Reserve some connections for other brokers, so that they need not wait until a client's connection is closed.
         let kept = self.protected.as_ref().map_or(0, |_| most / 8);
@@ -143,6 +154,8 @@ impl Limits {
 }
 
 impl State {
+    /// Whether this is the listener between brokers. It is exempt from the node's limits for the number and the rate of
+    /// connections, so that clients cannot keep replication out.
     fn protects(&self, listener: &Arc<str>) -> bool {
         self.limits.protected.as_ref() == Some(listener)
     }
@@ -154,6 +167,8 @@ impl State {
         (held, most)
     }
 
+    /// Whether one more connection fits within the limits of its listener and of the node. The limit for its address is
+    /// checked separately.
     fn has_room(&self, listener: &Arc<str>) -> bool {
         let (held, most) = self.of_listener(listener);
         let all = if self.protects(listener) {
@@ -215,7 +230,8 @@ impl Quotas {
         self.changed.notify_waiters();
     }
 
-    /// Number of connections up to which a listener may hold refused ones open for a while, without using too many files.
+    /// Maximum number of connections at which a listener still holds a refused one open for a while. It is a sixteenth
+    /// of the system's limit, so that refused connections cannot use up the file descriptors.
     pub fn beside(&self) -> usize {
         self.lock().limits.most / 16
     }
@@ -227,6 +243,7 @@ impl Quotas {
             sleep(pause).await;
         }
         loop {
+            // Created before the check, so that a connection that closes in between is not missed.
             let changed = self.changed.notified();
             if let Some(place) = self.place_now(listener, address) {
                 return place;
@@ -235,7 +252,8 @@ impl Quotas {
         }
     }
 
-    /// Tries to add a connection without waiting. Returns `None` if there is no room, and `Some(None)` if this address has too many.
+    /// Tries to add a connection without waiting. Returns `None` if there is no room, and `Some(None)` if this address
+    /// has too many.
     fn place_now(self: &Arc<Quotas>, listener: &Arc<str>, address: IpAddr) -> Option<Option<ConnectionSlot>> {
         let mut state = self.lock();
         if !state.has_room(listener) {
@@ -273,6 +291,7 @@ impl Quotas {
         }))
     }
 
+    /// Nanoseconds since `began`, the unit of `OpenConnection::last_used`.
     fn now(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
@@ -313,6 +332,7 @@ impl State {
 pub struct ConnectionSlot {
     quotas: Arc<Quotas>,
     address: IpAddr,
+    /// The key of this connection in `State::guests`.
     number: u64,
     guest: Arc<OpenConnection>,
 }
@@ -323,7 +343,8 @@ impl ConnectionSlot {
         self.guest.last_used.store(self.quotas.now(), Ordering::Relaxed);
     }
 
-    /// Time limit for authentication; shorter than `usually` if many connections are in use, so that strangers do not keep others out.
+    /// Time limit for authentication; shorter than `usually` if many connections are in use, so that strangers do not
+    /// keep others out.
     pub fn patience(&self, usually: Duration) -> Duration {
         if self.quotas.lock().fills(&self.guest.listener) {
             usually.min(HURRY)
@@ -353,6 +374,7 @@ impl Drop for ConnectionSlot {
     }
 }
 
+/// Decrements a count, and removes it at zero so that the map does not grow with every address ever seen.
 fn one_less<K: Hash + Eq>(counts: &mut HashMap<K, usize>, key: &K) {
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;

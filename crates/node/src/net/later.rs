@@ -1,4 +1,5 @@
-//! Pending responses of a connection: those to Produce requests that wait for followers, and those that are ready but have to follow them.
+//! Pending responses of a connection: those to Produce requests that wait for followers, and those that are ready but
+//! have to follow them.
 
 use crate::net::send;
 use crate::session::outcome::Rest;
@@ -7,8 +8,8 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-/// Maximum number of pending responses. Further requests wait until one has been sent. Kafka's Java producer has at most five requests in flight,
-/// other producers have far more.
+/// Maximum number of pending responses. Further requests wait until one has been sent. Kafka's Java producer has at
+/// most five requests in flight, other producers have far more.
 const MOST: usize = 100;
 
 /// The pending responses of one connection.
@@ -28,27 +29,31 @@ impl Later {
         self.answers.is_empty()
     }
 
-    /// Whether a response has to be sent before another one is added. A single large response is enough, because many of them would fill the memory.
-    /// Responses that wait for followers are small.
+    /// Whether a response has to be sent before another one is added. A single large response is enough, because many
+    /// of them would fill the memory. Responses that wait for followers are small.
     pub fn is_full(&self) -> bool {
         let is_large = |answer: &PendingAnswer| matches!(answer, PendingAnswer::Ready(parts) if !send::is_small(parts));
         self.answers.len() >= MOST || self.answers.back().is_some_and(is_large)
     }
 
+    /// Queues the response to a Produce request that still waits for followers.
     pub fn add(&mut self, rest: Rest) {
         self.answers.push_back(PendingAnswer::Waiting(rest));
     }
 
+    /// Queues a finished response that must not overtake the pending ones.
     pub fn add_ready(&mut self, parts: Vec<Part>) {
         self.answers.push_back(PendingAnswer::Ready(parts));
     }
 
-    /// Returns responses that can be sent: the first one as soon as it is ready, together with all that are ready behind it. Cancelling this call
-    /// loses nothing.
+    /// Returns responses that can be sent: the first one as soon as it is ready, together with all that are ready
+    /// behind it. Cancelling this call loses nothing.
     pub async fn next(&mut self) -> Vec<Part> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
+    /// Takes responses from the front of the queue, up to the first one that still waits. Those behind it are not
+    /// polled.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Part>> {
         let mut leaving = Vec::new();
         while let Some(first) = self.answers.front_mut() {

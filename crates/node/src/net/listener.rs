@@ -1,4 +1,8 @@
 //! A listening socket and the connections that it accepted.
+//!
+//! `serve` is the task of one listener. It checks each new connection against the rate limit of its address and then
+//! against the connection limits, and starts a task for it. While the listener is full, no further connections are
+//! accepted, and clients wait in the kernel's queue.
 
 use crate::net::budget::Budget;
 use crate::net::buffers::Buffers;
@@ -25,14 +29,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// Each problem is logged at most once in this time.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// If the listener has more connections than this, one beyond the rate limit is closed at once instead of after a delay.
+/// If the listener has more connections than this, one beyond the rate limit is closed at once instead of after a
+/// delay.
 const MOST_HELD: usize = 1_000;
 
 /// Time limit for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(30);
 
-/// If other tasks keep the thread for longer than this after a connection was accepted, the next `MOST_AT_ONCE` connections are accepted without
-/// letting them run in between. Otherwise a thousand new clients would wait for a thousand turns of each connected client.
+/// If other tasks keep the thread for longer than this after a connection was accepted, the next `MOST_AT_ONCE`
+/// connections are accepted without letting them run in between. Otherwise a thousand new clients would wait for a
+/// thousand turns of each connected client.
 const BUSY: Duration = Duration::from_millis(1);
 /// See `BUSY`.
 const MOST_AT_ONCE: usize = 64;
@@ -47,7 +53,8 @@ pub struct Listener {
     pub refused: Arc<Refused>,
     /// Whether clients have to authenticate with SASL.
     pub authenticates: bool,
-    /// Whether clients are told the address that they connected to instead of the advertised one (`BrokerConfig::answers_anywhere`).
+    /// Whether clients are told the address that they connected to instead of the advertised one
+    /// (`BrokerConfig::answers_anywhere`).
     pub anywhere: bool,
     /// The container that this process runs in, if any.
     pub container: Option<Container>,
@@ -63,6 +70,7 @@ struct AcceptedClient {
     place: ConnectionSlot,
 }
 
+/// The task of one connection: the TLS handshake if there is one, then requests until either side closes.
 async fn serve_connection(
     accepted: AcceptedClient,
     listener: Arc<Listener>,
@@ -105,6 +113,8 @@ pub async fn serve(
     buffers: Arc<Buffers>,
     mut stop: watch::Receiver<bool>,
 ) {
+    // `told` is when a failed accept was last logged. `at_once` counts the connections that are still accepted without
+    // yielding.
     let (mut connections, mut told, mut at_once) = (Tasks::new(), None, 0);
     loop {
         let accepted = tokio::select! {
@@ -112,8 +122,8 @@ pub async fn serve(
             Some(_) = connections.join_next() => continue,
             _ = stop.wait_for(|stopping| *stopping) => break,
         };
-        // A finished connection keeps its memory until it is joined. The `select!` above joins one at a time, which is too slow if many clients come
-        // and go.
+        // A finished connection keeps its memory until it is joined. The `select!` above joins one at a time, which is
+        // too slow if many clients come and go.
         while connections.try_join_next().is_some() {}
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
@@ -153,7 +163,8 @@ pub async fn serve(
         let (listener, services, buffers) = (listener.clone(), services.clone(), buffers.clone());
         let accepted = AcceptedClient { stream, peer, place };
         connections.spawn(serve_connection(accepted, listener, services, buffers));
-        // The connection starts on this thread. If many clients connect at once, waking another thread for each costs more than serving them.
+        // The connection starts on this thread. If many clients connect at once, waking another thread for each costs
+        // more than serving them.
         if at_once > 0 {
             at_once -= 1;
             continue;
@@ -184,7 +195,8 @@ async fn enter(
         let secured = config.secured(&listener.name);
         let secured = secured.ok_or_else(|| io::Error::other("its keys have not been read"))?;
         let (stream, shown) = secured.accept(socket).await?;
-        // With SASL the client's name comes from its login. As in Kafka, no mapping rule has to fit the certificate then.
+        // With SASL the client's name comes from its login. As in Kafka, no mapping rule has to fit the certificate
+        // then.
         if !listener.authenticates {
             peer.authenticated(&secured.principal(shown)?);
         }
@@ -218,12 +230,13 @@ async fn enter(
 /// Maximum number of refusals that are logged within `SILENCE`, because strangers can cause any number of them.
 const MOST_TOLD: usize = 100;
 
-/// Addresses that were refused recently, with the reason and the time of the log line. Clients may reconnect many times a second, and each reason is
-/// logged once.
+/// Addresses that were refused recently, with the reason and the time of the log line. Clients may reconnect many times
+/// a second, and each reason is logged once.
 #[derive(Default)]
 pub struct Refused(Mutex<VecDeque<(IpAddr, String, Instant)>>);
 
 impl Refused {
+    /// Whether to log this refusal. If so, it is remembered, and the same one is not logged again within `SILENCE`.
     pub fn is_news(&self, address: IpAddr, reason: String) -> bool {
         let mut told = self.0.lock();
         while told.front().is_some_and(|(_, _, since)| since.elapsed() >= SILENCE) {

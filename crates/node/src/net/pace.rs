@@ -1,9 +1,14 @@
-//! `max.connection.creation.rate`: how long a new connection waits before it is accepted. All times are durations since the same arbitrary starting
-//! point.
+//! `max.connection.creation.rate`: how long a new connection waits before it is accepted. All times are durations since
+//! the same arbitrary starting point.
+//!
+//! Each connection moves a virtual clock forward by its share of a second. While that clock is ahead of the real one,
+//! connections wait. It is never more than one window behind or ahead, which limits both a burst and the delay after
+//! it.
 
 use std::time::Duration;
 
-/// The window over which Kafka measures rates. `whole` is its length. `step` is the length of one of its parts, and also the longest wait.
+/// The window over which Kafka measures rates. `whole` is its length. `step` is the length of one of its parts, and
+/// also the longest wait.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Window {
     pub whole: Duration,

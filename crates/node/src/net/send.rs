@@ -1,7 +1,11 @@
-//! Sends responses. On Linux, the kernel sends ranges of log files directly (`sendfile`), without copying them into this process.
+//! Sends responses. On Linux, the kernel sends ranges of log files directly (`sendfile`), without copying them into
+//! this process.
 //!
-//! Small ranges are copied, because that is cheaper. A range that is not in the page cache is first read on a blocking thread, so that a client that
-//! reads old data does not delay other clients on its thread.
+//! Small ranges are copied, because that is cheaper. A range that is not in the page cache is first read on a blocking
+//! thread, so that a client that reads old data does not delay other clients on its thread.
+//!
+//! A response is a list of `Part`s: bytes in memory, and ranges of files. Small parts are collected in one buffer, so
+//! that they need few system calls.
 
 use crate::net::unread;
 use crate::net::unread::Held;
@@ -23,8 +27,8 @@ use tokio::time::{timeout, timeout_at};
 const COPIED: u32 = 16 * 1024;
 /// Responses up to this total size may wait and be sent together with the next one.
 const SMALL_ANSWERS: usize = 4 * 1024;
-/// Size of the pieces in which file ranges are read if the kernel cannot send them, for example with TLS. Each waiting client holds one piece in
-/// memory.
+/// Size of the pieces in which file ranges are read if the kernel cannot send them, for example with TLS. Each waiting
+/// client holds one piece in memory.
 const PIECE: u32 = 64 * 1024;
 /// Collected bytes are written as soon as there are this many.
 const STAGED: usize = 256 * 1024;
@@ -49,6 +53,8 @@ pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration) -> io::Resu
         }
     }
     stream.count(own as u64 + files);
+    // If the kernel cannot send files on this stream, pieces of them pass through this process and count as its memory,
+    // too.
     let encrypted = match stream.takes_files() {
         Some(_) => 0,
         None => 2 * PIECE as usize,
@@ -93,7 +99,8 @@ struct Client<'a> {
 const SOON: Duration = Duration::from_millis(100);
 /// If unread responses use too much memory, a client that reads nothing for this time is disconnected.
 const LITTLE_PATIENCE: Duration = Duration::from_secs(5);
-/// A client that would need more than this many times `LITTLE_PATIENCE` for the whole response counts as reading nothing.
+/// A client that would need more than this many times `LITTLE_PATIENCE` for the whole response counts as reading
+/// nothing.
 const MOST_TIMES: usize = 60;
 
 impl Client<'_> {
@@ -106,8 +113,8 @@ impl Client<'_> {
         self.wait_for_slow_one(answer).await
     }
 
-    /// Waits for a client that reads slowly, and disconnects it if it reads too little. The socket becomes writable only after a third of its buffer
-    /// was read, so this looks at the number of unread bytes instead.
+    /// Waits for a client that reads slowly, and disconnects it if it reads too little. The socket becomes writable
+    /// only after a third of its buffer was read, so this looks at the number of unread bytes instead.
     async fn wait_for_slow_one(&self, mut _answer: Held) -> io::Result<()> {
         let socket = self.stream.socket();
         let mut until = Instant::now() + self.idle;
@@ -136,7 +143,8 @@ impl Client<'_> {
         }
     }
 
-    /// Calls `write` until everything is written. `write` opens the file anew each time, so no file stays open while this waits for the client.
+    /// Calls `write` until everything is written. `write` opens the file anew each time, so no file stays open while
+    /// this waits for the client.
     async fn take(&self, mut write: impl FnMut() -> io::Result<Progress>) -> io::Result<()> {
         loop {
             match self.stream.socket().try_io(Interest::WRITABLE, &mut write) {
@@ -162,6 +170,7 @@ impl Progress {
     }
 }
 
+/// Writes `first` and then `second` completely, without copying them into one buffer.
 async fn write_both(client: &Client<'_>, mut first: Bytes, mut second: Bytes) -> io::Result<()> {
     if !first.has_remaining() && !second.has_remaining() {
         return Ok(());
@@ -274,6 +283,7 @@ mod linux {
         client.take(write).await
     }
 
+    /// Sends a range with `sendfile`. Fails if the file ends before the range does, for example after a truncation.
     pub async fn send_file(client: &Client<'_>, socket: &TcpStream, range: FileRange) -> io::Result<()> {
         if portable_io() {
             return portable::send_file(client, socket, range).await;
@@ -291,6 +301,7 @@ mod linux {
     }
 }
 
+/// The same functions with plain reads and writes, for other systems and for the simulation.
 mod portable {
     use super::*;
 

@@ -1,4 +1,7 @@
 //! Counts the memory used by responses that clients have not read yet.
+//!
+//! A client that sends requests and never reads could otherwise fill the memory. While an account is over its limit,
+//! `send.rs` disconnects clients that make it wait, and requests with large responses are delayed.
 
 use ottla_base::system;
 use std::sync::LazyLock;
@@ -19,10 +22,11 @@ pub struct Account {
 
 /// Memory of this process for responses that clients have not read.
 pub static ANSWERS: Account = Account::new(|| 256 << 20);
-/// The same for clients that read slowly. They are counted separately, so that they are not disconnected because others read nothing.
+/// The same for clients that read slowly. They are counted separately, so that they are not disconnected because others
+/// read nothing.
 pub static READ_SLOWLY: Account = Account::new(|| 256 << 20);
-/// Memory of the kernel for data that was sent to clients that have read nothing for a while. All sockets of the machine share this memory, and all
-/// slow down when it is used up.
+/// Memory of the kernel for data that was sent to clients that have read nothing for a while. All sockets of the
+/// machine share this memory, and all slow down when it is used up.
 pub static SOCKETS: Account = Account::new(|| (system::memory_of_all_sockets() / 2).min(512 << 20));
 
 impl Account {
@@ -39,8 +43,8 @@ impl Account {
         Held { account: self, bytes }
     }
 
-    /// Waits while the account is overdrawn, but not for long. Meanwhile clients that read nothing are disconnected, but those that read slowly are
-    /// not.
+    /// Waits while the account is overdrawn, but not for long. Meanwhile clients that read nothing are disconnected,
+    /// but those that read slowly are not.
     pub async fn has_room(&self) {
         for _ in 0..MOST_PAUSES {
             if !self.is_overdrawn() {
@@ -50,6 +54,7 @@ impl Account {
         }
     }
 
+    /// Whether more is counted than the limit allows. `hold` never refuses, so the callers have to check this.
     pub fn is_overdrawn(&self) -> bool {
         self.held.load(Ordering::Relaxed) > *self.most
     }

@@ -1,4 +1,8 @@
 //! Passes requests to the active controller, in this process or in another one.
+//!
+//! The handlers of administrative requests implement `Controlled` and call `ControllerAccess::control`. If the
+//! controller is in this process, the request is authorized and decided here. Otherwise it is forwarded, and the same
+//! handler runs again on the controller's node.
 
 use crate::quorum::active_controller::{QuorumHandle, Stopped, Undecided};
 use crate::quorum::controller_channel::ControllerChannel;
@@ -18,12 +22,15 @@ use tracing::info;
 
 /// The version of CreateTopics that this broker sends. Every controller supports it.
 const CREATE_TOPICS_VERSION: i16 = 7;
-/// Time limit for creating a topic automatically. The response does not need the topic, so the client should not wait long for a missing controller.
+/// Time limit for creating a topic automatically. The response does not need the topic, so the client should not wait
+/// long for a missing controller.
 const CREATION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Where the active controller is.
 pub enum ControllerAt {
+    /// In this process, so requests are submitted to it directly.
     Here(QuorumHandle),
+    /// In another process, so requests are forwarded in an Envelope (KIP-590).
     Elsewhere(Arc<RemoteController>),
 }
 
@@ -42,13 +49,14 @@ impl ControllerAccess {
         ControllerAccess { at, channel, metadata }
     }
 
-    /// Lets the active controller handle a request. If it runs in this process, the response waits until this broker has applied the change, so that
-    /// clients read their own writes.
+    /// Lets the active controller handle a request. If it runs in this process, the response waits until this broker
+    /// has applied the change, so that clients read their own writes.
     pub async fn control<R: Controlled>(&self, cx: &Context, request: R) -> Result<R::Answer, Stopped> {
         self.control_as(cx, cx.prefix.version, request).await
     }
 
-    /// Handles the request if this node is the controller and the client is authorized for `needs`. Otherwise the request is forwarded to the controller.
+    /// Handles the request if this node is the controller and the client is authorized for `needs`. Otherwise the
+    /// request is forwarded to the controller.
     pub async fn ask_quorum<A: Message>(
         &self,
         cx: &Context,
@@ -111,6 +119,8 @@ impl ControllerAccess {
         if R::NEEDS.is_some_and(|operation| !cx.allows(operation, Resource::Cluster)) {
             return Ok(request.refuse(ErrorCode::ClusterAuthorizationFailed));
         }
+        // A request that came in on a broker's listener counts as forwarded, although the controller is in the same
+        // process.
         let forwarded = cx.peer.forwarded || !cx.peer.controller;
         let request = Arc::new(request);
         let (asked, access) = (request.clone(), cx.access.clone());
@@ -180,7 +190,8 @@ async fn pass_on<A: Message>(
 pub trait Controlled: Request + Send + Sync + 'static {
     /// Operation on the cluster that the client must be authorized for; `None` if `decide` checks each resource.
     const NEEDS: Option<Operation>;
-    /// First version in which changes beyond the client's controller mutation quota are refused instead of delayed (KIP-599).
+    /// First version in which changes beyond the client's controller mutation quota are refused instead of delayed
+    /// (KIP-599).
     const STRICT_SINCE: i16 = 0;
 
     /// Runs in the active controller.

@@ -24,6 +24,7 @@ pub struct Coordination {
     pub transactions: Arc<TransactionCoordinators>,
     /// Asks transaction coordinators, here or on other brokers, whether a partition belongs to a transaction (KIP-890).
     pub enlisting: Enlisting,
+    /// Writes transaction markers to the partitions that this broker leads.
     pub markers: Arc<MarkerWriter>,
     pub clock: SharedClock,
     producer_ids: ProducerIds,
@@ -105,6 +106,8 @@ impl Coordination {
         self.producer_ids.next(|| self.fetch_producer_ids()).await
     }
 
+    /// Asks the controller for the next block of ids (KIP-730). Every failure becomes COORDINATOR_LOAD_IN_PROGRESS,
+    /// which producers retry.
     async fn fetch_producer_ids(&self) -> Result<Range<ProducerId>, ErrorCode> {
         let epoch = self
             .metadata

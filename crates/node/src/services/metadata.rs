@@ -17,9 +17,11 @@ use tokio::sync::watch;
 pub struct Metadata {
     pub node_id: NodeId,
     pub cluster_id: CompactString,
+    /// The feature levels that this node supports. Those that the cluster has finalized are in the image.
     pub features: Features,
     /// The metadata log, from which this node learns the state of the cluster.
     pub log: Arc<dyn MetadataLog>,
+    /// The latest metadata image, and a way to wait for a newer one.
     pub published: Arc<Published>,
     /// The current configuration: dynamic configs from the metadata log on top of the configuration file.
     pub live: watch::Sender<Arc<LiveConfig>>,
@@ -28,7 +30,8 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// The cluster as this broker knows it. A handler takes this once, so that its whole response describes the same state.
+    /// The cluster as this broker knows it. A handler takes this once, so that its whole response describes the same
+    /// state.
     pub fn image(&self) -> Arc<Image> {
         self.published.image()
     }
@@ -57,7 +60,8 @@ impl Metadata {
         pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()
     }
 
-    /// Whether clients can use the consumer group protocol of KIP-848: the cluster's features and the configuration must allow it.
+    /// Whether clients can use the consumer group protocol of KIP-848: the cluster's features and the configuration
+    /// must allow it.
     pub fn has_consumer_protocol(&self) -> bool {
         let config = self.config();
         let served = config.values().list("group.coordinator.rebalance.protocols");
@@ -91,7 +95,8 @@ impl Metadata {
         own.unwrap_or(endpoint)
     }
 
-    /// The broker that responses name as the controller. It can be any broker, because each forwards requests to the active controller.
+    /// The broker that responses name as the controller. It can be any broker, because each forwards requests to the
+    /// active controller.
     pub fn any_broker(&self, peer: &Peer, image: &Image) -> NodeId {
         let own = image.reachable(self.node_id, &peer.listener);
         let any = own.or_else(|| image.reachable_brokers(&peer.listener).next());

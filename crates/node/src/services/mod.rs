@@ -1,4 +1,6 @@
 //! The services of a node, in groups. A handler takes only the groups that it needs.
+//!
+//! Begin with `Services`. `broker.rs` creates it once, and all connections share it.
 
 mod controller;
 mod coordinators;

@@ -10,8 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The replicas on this broker, their log dirs, and the fetch sessions of their readers.
 pub struct Partitions {
+    /// Finds the partition that a request names.
     pub replicas: Arc<Replicas>,
+    /// The log dirs, and the moves of logs between them.
     pub hosting: Arc<Hosting>,
+    /// The cache of incremental fetch sessions (KIP-227).
     pub sessions: Sessions,
     /// State of the generator for fetch session ids. It starts with a random number.
     pub session_seed: AtomicU64,
@@ -24,6 +27,7 @@ impl Partitions {
         let state = self.session_seed.fetch_add(SplitMix::STEP, Ordering::Relaxed);
         // Another request may draw at the same time, so the state is advanced atomically and not by the generator.
         let bits = SplitMix(state.wrapping_sub(SplitMix::STEP)).draw();
+        // Ids are positive, because 0 means that there is no session.
         ((bits >> 33) as i32).max(1)
     }
 }

@@ -1,6 +1,10 @@
 //! Authorization: handlers ask here what the client of a request may do.
 //!
-//! Without `authorizer.class.name` every client may do everything. Refusals are logged, as Kafka's `kafka.authorizer.logger` does.
+//! Without `authorizer.class.name` every client may do everything. Refusals are logged, as Kafka's
+//! `kafka.authorizer.logger` does.
+//!
+//! A request is judged by the ACLs of one metadata image, so all its checks agree with each other. Handlers use
+//! `Context::allows` for a resource that the client has named, and `Context::would_allow` to filter a list.
 
 use crate::quorum::observer::Published;
 use crate::session::context::Context;
@@ -25,13 +29,15 @@ pub struct Access {
     denied: AtomicUsize,
 }
 
-/// Maximum number of refusals that are logged for one request; the rest is only counted. A request may name a hundred thousand topics, and would hide
-/// the refusals of other clients.
+/// Maximum number of refusals that are logged for one request; the rest is only counted. A request may name a hundred
+/// thousand topics, and would hide the refusals of other clients.
 const MOST_TOLD: usize = 100;
 
-/// Longest part of a name in the log, in characters. Topics have shorter names; groups and made-up topics may have 32 KiB.
+/// Longest part of a name in the log, in characters. Topics have shorter names; groups and made-up topics may have 32
+/// KiB.
 const LONGEST_NAME: usize = 256;
 
+/// Cuts a name for the log after `LONGEST_NAME` characters, and says how long it was.
 fn shortened(name: &str) -> String {
     match name.char_indices().nth(LONGEST_NAME) {
         None => name.to_owned(),
@@ -42,7 +48,9 @@ fn shortened(name: &str) -> String {
 /// Whether the client named a resource, or the broker filters a list.
 #[derive(Clone, Copy, PartialEq)]
 enum Asked {
+    /// The client named the resource, so a refusal is logged at level INFO.
     Use,
+    /// The broker only filters, so the result is logged at level TRACE.
     Look,
 }
 
@@ -60,7 +68,8 @@ impl Access {
         }
     }
 
-    /// `times`: how often the request refers to the resource. This only appears in the log.
+    /// Applies the ACLs, and logs the result in the format of Kafka's authorizer. `times` is how often the request
+    /// refers to the resource; it only appears in the log.
     fn judge(&self, operation: Operation, resource: Resource<'_>, asked: Asked, times: usize) -> bool {
         let rule = self
             .authorizer
@@ -88,6 +97,7 @@ impl Access {
     }
 }
 
+/// Logs the number of refusals beyond `MOST_TOLD` when the request ends.
 impl Drop for Access {
     fn drop(&mut self) {
         let untold = self.denied.get_mut().saturating_sub(MOST_TOLD);
@@ -132,7 +142,8 @@ impl Context {
         access.is_none_or(|access| access.judge(operation, resource, Asked::Use, parts))
     }
 
-    /// Like `allows`, but a refusal is not logged. For resources that the client did not name, or that another permission may still allow.
+    /// Like `allows`, but a refusal is not logged. For resources that the client did not name, or that another
+    /// permission may still allow.
     pub fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let access = self.access.as_ref();
         access.is_none_or(|access| access.judge(operation, resource, Asked::Look, 1))
@@ -166,10 +177,12 @@ impl Access {
         self.looks(Operation::Describe, Resource::Topic(topic))
     }
 
+    /// Checks an operation that the client has asked for. A refusal is logged.
     fn uses(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.judge(operation, resource, Asked::Use, 1)
     }
 
+    /// Checks an operation whose refusal is no error by itself, and so is logged only at level TRACE.
     fn looks(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.judge(operation, resource, Asked::Look, 1)
     }

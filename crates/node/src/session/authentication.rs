@@ -1,6 +1,12 @@
 //! Authentication of a connection (KIP-43, KIP-152) and re-authentication (KIP-368).
 //!
 //! The client may ask for the API versions first. Then it names a SASL mechanism and exchanges tokens.
+//!
+//! `Authentication` is the state machine for one login. It does not touch the socket: `net/connection.rs` passes each
+//! frame to `hear`, and sends what comes back. The mechanisms themselves are in `ottla_decisions::auth`.
+//!
+//! A session expires with its credentials or after `connections.max.reauth.ms`. Before that, the client may log in
+//! again on the same connection, with the same mechanism and the same principal.
 
 use crate::session::outcome::{Outcome, encoded};
 use crate::session::peer::Peer;
@@ -41,15 +47,19 @@ pub struct Session {
     again: Option<Instant>,
 }
 
-/// Minimum time between re-authentications, so that a client cannot keep this broker busy with logins. The first one may come at any time.
+/// Minimum time between re-authentications, so that a client cannot keep this broker busy with logins. The first one
+/// may come at any time.
 const SHORTEST: Duration = Duration::from_secs(1);
 
 impl Session {
+    /// Whether the session has expired. The connection is then closed at the next request that is not a
+    /// re-authentication.
     pub fn is_over(&self) -> bool {
         self.until.is_some_and(|until| Instant::now() > until)
     }
 
-    /// Whether a handshake may begin a re-authentication now. If not, it is refused like any handshake at the wrong time.
+    /// Whether a handshake may begin a re-authentication now. If not, it is refused like any handshake at the wrong
+    /// time.
     pub fn may_begin_again(&self) -> bool {
         self.until.is_some() && self.again.is_none_or(|again| again.elapsed() >= SHORTEST)
     }
@@ -63,7 +73,8 @@ pub enum Heard {
     Enters(Vec<Part>, Session),
     /// The login has failed. Contains the last response, if there is one, and the reason for the log.
     Refused(Vec<Part>, String),
-    /// The connection closes without a response. This does not count as a failed login, so the client may try again. Contains the reason for the log.
+    /// The connection closes without a response. This does not count as a failed login, so the client may try again.
+    /// Contains the reason for the log.
     Leaves(String),
 }
 
@@ -71,7 +82,8 @@ pub enum Heard {
 enum Expected {
     VersionsOrMechanism,
     Mechanism,
-    /// A token of the mechanism: in a SaslAuthenticate request if `wrapped`, else in a bare frame, as old clients send it after SaslHandshake v0.
+    /// A token of the mechanism: in a SaslAuthenticate request if `wrapped`, else in a bare frame, as old clients send
+    /// it after SaslHandshake v0.
     Tokens {
         mechanism: Mechanism,
         server: Server,
@@ -91,6 +103,7 @@ pub struct Authentication<'a> {
 }
 
 impl<'a> Authentication<'a> {
+    /// Begins a login. `before` is the current session if this is a re-authentication.
     pub fn new(users: &'a UserSources, fresh_id: fn() -> Uuid, peer: &Arc<Peer>, before: Option<Session>) -> Self {
         Authentication {
             users,
@@ -129,10 +142,12 @@ impl<'a> Authentication<'a> {
         }
     }
 
+    /// Passes on the response to ApiVersions. After a successful one, the client has to name its mechanism.
     fn versions(&mut self, outcome: Outcome) -> Heard {
         match outcome {
             Outcome::Answer(parts) => {
-                // After an error the client may request the versions again. The error code follows the frame's size and the correlation id.
+                // After an error the client may request the versions again. The error code follows the frame's size and
+                // the correlation id.
                 if matches!(parts.first(), Some(Part::Own(answer)) if answer.get(8..10) == Some(&[0, 0])) {
                     self.expected = Expected::Mechanism;
                 }
@@ -143,6 +158,7 @@ impl<'a> Authentication<'a> {
         }
     }
 
+    /// Handles SaslHandshake. The response lists the listener's mechanisms, also if the client named another one.
     fn handshake(&mut self, prefix: Prefix, frame: Bytes) -> Heard {
         let request: SaslHandshakeRequest = match read(prefix, frame) {
             Ok(request) => request,
@@ -181,6 +197,7 @@ impl<'a> Authentication<'a> {
         Heard::Answer(answer(ErrorCode::None))
     }
 
+    /// Handles SaslAuthenticate. The last response has the session's lifetime, or 0 if it does not expire (KIP-368).
     fn token(&mut self, prefix: Prefix, frame: Bytes) -> Heard {
         let request: SaslAuthenticateRequest = match read(prefix, frame) {
             Ok(request) => request,
@@ -209,6 +226,8 @@ impl<'a> Authentication<'a> {
         }
     }
 
+    /// Handles a token after SaslHandshake v0: a length and bytes, without a Kafka header. This format cannot carry an
+    /// error, so a failed login just closes the connection.
     fn bare_token(&mut self, token: &[u8]) -> Heard {
         let answer = |token: Vec<u8>| {
             let mut frame = BytesMut::with_capacity(4 + token.len());
@@ -224,6 +243,7 @@ impl<'a> Authentication<'a> {
         }
     }
 
+    /// Passes a token to the mechanism, and creates the session if that was the last one.
     fn judge(&mut self, token: &[u8]) -> Result<Judged, Failure> {
         let Expected::Tokens { mechanism, server, .. } = &mut self.expected else {
             return Err(Failure::told("no mechanism was named".to_owned()));
@@ -242,6 +262,8 @@ impl<'a> Authentication<'a> {
         }
     }
 
+    /// The session of a client that has proven its identity, and its lifetime. A re-authentication must keep the
+    /// principal.
     fn session(&self, mechanism: Mechanism, proven: &Proven) -> Result<(Session, Option<Duration>), Failure> {
         let principal = Principal {
             name: proven.user.as_str().into(),
@@ -284,8 +306,8 @@ impl<'a> Authentication<'a> {
     }
 }
 
-/// The response to a request that is not allowed during a login. Kafka parses the whole request first. Here only its header is read, because the
-/// client has not authenticated.
+/// The response to a request that is not allowed during a login. Kafka parses the whole request first. Here only its
+/// header is read, because the client has not authenticated.
 fn out_of_place(prefix: Prefix) -> Heard {
     let error = ErrorCode::IllegalSaslState.code();
     let answer = match prefix.key {
@@ -315,6 +337,7 @@ struct Failure {
 }
 
 impl Failure {
+    /// A failure whose reason the client may see.
     fn told(reason: String) -> Failure {
         Failure {
             told: reason.clone(),

@@ -1,4 +1,7 @@
 //! The context of a request: who sent it, and with which permissions and quotas.
+//!
+//! `api/mod.rs` creates a `Context` for each request and passes it to the handler. Its methods for ACLs are in
+//! `access.rs`, and those for quotas in `throttle.rs`.
 
 use crate::session::access::Access;
 use crate::session::peer::Peer;
@@ -13,13 +16,14 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Context {
     pub peer: Arc<Peer>,
+    /// The start of the request header: API key, version and correlation id.
     pub prefix: Prefix,
     pub client_id: Option<CompactString>,
     /// Size of the whole request, in bytes.
     pub size: usize,
     /// Authorization of the client; `None` if there is no authorizer.
     pub access: Option<Arc<Access>>,
-    /// What counts the request towards the client's quotas.
+    /// Counts the request towards the client's quotas.
     pub usage: Arc<Usage>,
 }
 
@@ -29,6 +33,7 @@ impl Context {
         Client {
             version: self.prefix.version,
             id: self.client_id.clone().unwrap_or_default(),
+            // The leading slash is how Java prints an address, and so how Kafka's tools show the host of a member.
             host: format_compact!("/{}", self.peer.address.ip()),
             visible: match &self.access {
                 None => VisibleTopics::default(),

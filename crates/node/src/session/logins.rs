@@ -1,9 +1,9 @@
 //! Outcomes of logins: counted for monitoring, and remembered by address to slow down password guessing.
 //!
-//! Guessers reconnect after each failure and use many connections at once, so the delay after failed logins adds up per address. If only failures
-//! were delayed, guessers could treat a late response as a wrong guess and go on. So a successful login from the same address is delayed as well,
-//! unless the same user has logged in from there before. This way, one client with an old password does not slow down the other clients behind its
-//! address.
+//! Guessers reconnect after each failure and use many connections at once, so the delay after failed logins adds up per
+//! address. If only failures were delayed, guessers could treat a late response as a wrong guess and go on. So a
+//! successful login from the same address is delayed as well, unless the same user has logged in from there before.
+//! This way, one client with an old password does not slow down the other clients behind its address.
 
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::locks::Mutex;
@@ -38,8 +38,10 @@ pub struct Counts {
 pub enum Outcome {
     Successful,
     Failed,
+    /// A successful re-authentication (KIP-368).
     SuccessfulAgain,
     FailedAgain,
+    /// The session ended without a re-authentication.
     Expired,
 }
 
@@ -55,6 +57,7 @@ pub struct Logins {
 }
 
 impl Logins {
+    /// A copy of the counters, by listener name. A listener without any login so far is missing.
     pub fn by_listener(&self) -> BTreeMap<Arc<str>, Counts> {
         self.by_listener.lock().clone()
     }
@@ -72,7 +75,8 @@ impl Logins {
         *count += 1;
     }
 
-    /// Counts a failed login from this address, which adds `penalty_ms` to its delay. Returns how long to delay the response.
+    /// Counts a failed login from this address, which adds `penalty_ms` to its delay. Returns how long to delay the
+    /// response.
     pub fn wrong(&self, address: IpAddr, penalty_ms: i64, now: Uptime) -> Duration {
         let mut delayed = self.delayed.lock();
         if delayed.len() >= MANY {
@@ -87,6 +91,7 @@ impl Logins {
     pub fn correct(&self, address: IpAddr, user: &str, now: Uptime) -> Duration {
         let address = neighbourhood(address);
         let mut proven = self.proven.lock();
+        // Forgetting is safe: it only means that the next login of each user may be delayed once more.
         if proven.len() >= MOST_PROVEN {
             proven.clear();
         }

@@ -1,5 +1,8 @@
-//! Limits the memory that large requests of all clients use together. A decoded request takes many times the size of its frame, and so may its
-//! response.
+//! Limits the memory that large requests of all clients use together. A decoded request takes many times the size of
+//! its frame, and so may its response.
+//!
+//! Before such a request is decoded, it reserves an estimate of what it will need, and waits while that much is not
+//! free. This is separate from `queued.max.request.bytes` (`net/budget.rs`), which counts only the frames.
 
 use crate::session::peer::Peer;
 use ottla_base::protocol::header::Prefix;
@@ -35,10 +38,11 @@ pub const LARGE_FRAME: usize = 64 << 10;
 
 /// Limit for all requests together, in KiB.
 const ALL: usize = 256 << 10;
-/// Memory that is reserved for each byte of a request. Decoding may take eight times the length of a request (`schema/src/wire.rs`). The rest is for
-/// the response.
+/// Memory that is reserved for each byte of a request. Decoding may take eight times the length of a request
+/// (`schema/src/wire.rs`). The rest is for the response.
 const PER_BYTE: usize = 24;
-/// The same for DescribeConfigs. A group with a name of a few letters has a dozen configs with their documentation, even if the group does not exist.
+/// The same for DescribeConfigs. A group with a name of a few letters has a dozen configs with their documentation,
+/// even if the group does not exist.
 const PER_BYTE_OF_CONFIGS: usize = 400;
 
 /// A DescribeConfigs request up to this size has a small response and reserves no memory.
@@ -46,7 +50,8 @@ const FEW_CONFIGS: usize = 512;
 
 /// Memory that is not reserved, in KiB.
 static FREE: Semaphore = Semaphore::const_new(ALL);
-/// The same for requests that the controller handles. If there is no controller, they hold their memory for long, and must not delay other requests.
+/// The same for requests that the controller handles. If there is no controller, they hold their memory for long, and
+/// must not delay other requests.
 static FREE_FOR_CHANGES: Semaphore = Semaphore::const_new(ALL);
 
 /// Requests that the controller handles.
@@ -66,8 +71,8 @@ const CHANGES: [i16; 13] = [
     UpdateFeaturesRequest::KEY,
 ];
 
-/// Requests that may wait for other requests: of followers, or of other members of a group. They reserve no memory, because the requests that they
-/// wait for may need it. Their responses are small, or are sent from files.
+/// Requests that may wait for other requests: of followers, or of other members of a group. They reserve no memory,
+/// because the requests that they wait for may need it. Their responses are small, or are sent from files.
 const WAITING: [i16; 10] = [
     AddPartitionsToTxnRequest::KEY,
     ConsumerGroupHeartbeatRequest::KEY,
@@ -81,14 +86,16 @@ const WAITING: [i16; 10] = [
     WriteTxnMarkersRequest::KEY,
 ];
 
-/// Whether the response may be so large that the request has to reserve memory, and to wait until clients have read earlier responses.
+/// Whether the response may be so large that the request has to reserve memory, and to wait until clients have read
+/// earlier responses.
 pub fn is_needed(frame: &[u8]) -> bool {
     let is_of = |key: &i16| frame.starts_with(&key.to_be_bytes());
     let is_large = frame.len() > LARGE_FRAME || (frame.len() > FEW_CONFIGS && is_of(&DescribeConfigsRequest::KEY));
     is_large && !WAITING.iter().any(is_of)
 }
 
-/// Reserves memory for a request until its response is encoded. Requests of other nodes to a controller reserve none, so that they never wait.
+/// Reserves memory for a request until its response is encoded. Requests of other nodes to a controller reserve none,
+/// so that they never wait.
 pub async fn share(peer: &Peer, frame: &[u8]) -> Option<SemaphorePermit<'static>> {
     let key = Prefix::read(frame)?.key;
     if peer.controller || !is_needed(frame) {

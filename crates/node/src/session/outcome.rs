@@ -9,8 +9,8 @@ use std::pin::Pin;
 /// Result of a request.
 pub enum Outcome {
     Answer(Vec<Part>),
-    /// The batches of a Produce request are appended, and its response waits for followers. The connection may handle further Produce requests
-    /// meanwhile.
+    /// The batches of a Produce request are appended, and its response waits for followers. The connection may handle
+    /// further Produce requests meanwhile.
     Later(Rest),
     /// No response is sent, because the Produce request has `acks=0`.
     Silence,
@@ -18,8 +18,8 @@ pub enum Outcome {
     Close(String),
 }
 
-/// The part of a Produce request that runs while the connection already handles the next one: it waits for followers and returns the encoded
-/// response.
+/// The part of a Produce request that runs while the connection already handles the next one: it waits for followers
+/// and returns the encoded response.
 pub type Rest = Pin<Box<dyn Future<Output = Vec<Part>> + Send>>;
 
 /// Return value of handlers that do not always respond at once. The variants correspond to those of `Outcome`.

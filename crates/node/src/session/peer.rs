@@ -14,7 +14,9 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Peer {
     pub address: SocketAddr,
+    /// Name of the listener that accepted the connection. It decides which endpoints of brokers the client is told.
     pub listener: Arc<str>,
+    /// `User:ANONYMOUS` until the client has authenticated with SASL or a certificate.
     pub principal: Principal,
     /// Whether the client is connected to a listener of the controller.
     pub controller: bool,
@@ -34,6 +36,8 @@ impl Peer {
     /// A client on a listener without authentication.
     pub fn new(address: SocketAddr, listener: Arc<str>, controller: bool) -> Peer {
         Peer {
+            // A socket for both address families reports an IPv4 client as `::ffff:a.b.c.d`. ACLs and quotas need the
+            // plain address.
             address: SocketAddr::new(address.ip().to_canonical(), address.port()),
             listener,
             principal: Principal::anonymous(),
@@ -89,8 +93,8 @@ impl Peer {
         milliseconds(self.muted_ms.swap(0, Ordering::Relaxed))
     }
 
-    /// Tells the client that this broker has the address that the client connected to. If this broker runs in a container and the client does not,
-    /// the client came through a mapped port and is told `localhost`.
+    /// Tells the client that this broker has the address that the client connected to. If this broker runs in a
+    /// container and the client does not, the client came through a mapped port and is told `localhost`.
     pub fn came_to(&mut self, address: SocketAddr, container: Option<&Container>) {
         let is_outside = container.is_some_and(|container| container.is_outside(self.address.ip()));
         let host = if is_outside {

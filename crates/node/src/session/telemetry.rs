@@ -1,6 +1,7 @@
 //! Client metrics subscriptions (KIP-714): which metrics each client should push, and how often.
 //!
-//! Kafka passes the metrics to a plugin. Without a plugin, Kafka does not advertise these APIs but still serves them, and so does this broker.
+//! Kafka passes the metrics to a plugin. Without a plugin, Kafka does not advertise these APIs but still serves them,
+//! and so does this broker.
 
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -18,7 +19,8 @@ use std::sync::OnceLock;
 const ALL: &str = "*";
 /// Kafka's default for `interval.ms`.
 const INTERVAL_MS: i64 = 300_000;
-/// Size limit for a compiled pattern. Patterns from real subscriptions are smaller, and larger ones would take long to compile.
+/// Size limit for a compiled pattern. Patterns from real subscriptions are smaller, and larger ones would take long to
+/// compile.
 const MOST_BYTES: usize = 1 << 20;
 /// Maximum length of a client's software name and version.
 const LONGEST_NAME: usize = 256;
@@ -27,12 +29,15 @@ const COMPRESSIONS: std::ops::RangeInclusive<i8> = 0..=4;
 
 /// The combined subscription of one client instance.
 pub struct Subscription {
+    /// The client repeats this id in each push, which shows whether its subscription is still the current one.
     pub id: i32,
+    /// Prefixes of the names of the wanted metrics. `*` means all, and an empty list means none.
     pub metrics: Vec<CompactString>,
     pub interval_ms: i64,
 }
 
 impl Subscription {
+    /// Combines all subscriptions whose `match` patterns fit this client: all their metrics, at the shortest interval.
     pub fn of(cx: &Context, image: &Image, instance: Uuid) -> Subscription {
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS);
         for (_, values) in image.configs().filter(|(of, _)| of.kind == ResourceKind::ClientMetrics) {
@@ -94,6 +99,7 @@ fn is_meant(cx: &Context, instance: Uuid, pattern: &str) -> bool {
 /// Telemetry state of one client connection.
 #[derive(Default)]
 pub struct Reporter {
+    /// Name and version of the client software, from the first ApiVersions request that had them.
     software: OnceLock<[CompactString; 2]>,
     last: Mutex<Instance>,
 }
@@ -103,14 +109,17 @@ pub struct Reporter {
 struct Instance {
     id: Uuid,
     subscription: i32,
+    /// When GetTelemetrySubscriptions was last accepted.
     asked: Option<Uptime>,
     pushed: Option<Uptime>,
+    /// Whether the last push said that the client is terminating. No push may follow that one.
     is_last_push: bool,
     /// Whether the client may ask for its subscription again at once, because its last push did not match it.
     is_outdated: bool,
 }
 
 impl Instance {
+    /// Whether a whole push interval has passed since `last`, or there was no such request yet.
     fn is_due(last: Option<Uptime>, now: Uptime, subscription: &Subscription) -> bool {
         last.is_none_or(|last| now - last >= subscription.interval_ms)
     }

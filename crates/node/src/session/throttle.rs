@@ -1,5 +1,10 @@
-//! Client quotas, as in Kafka (KIP-13, KIP-124, KIP-599). A client beyond its quota gets its response at once, with a throttle time. This broker does
-//! not read its connection for that time.
+//! Client quotas, as in Kafka (KIP-13, KIP-124, KIP-599). A client beyond its quota gets its response at once, with a
+//! throttle time. This broker does not read its connection for that time.
+//!
+//! Each quota is measured as a rate over the last `quota.window.num` windows. Clients that match the same quota entry
+//! may share one rate. The arithmetic is in `ottla_decisions::quota`; this file connects it to requests.
+//!
+//! A client without a quota is not measured at all.
 
 use crate::quorum::observer::Published;
 use crate::session::context::Context;
@@ -24,7 +29,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-/// Delays of connections are rounded up to a multiple of this, because Kafka checks delayed connections at this interval.
+/// Delays of connections are rounded up to a multiple of this, because Kafka checks delayed connections at this
+/// interval.
 const STEP_MS: i64 = 500;
 
 /// Resource usage of the clients of this node.
@@ -111,7 +117,8 @@ impl Usage {
         self.exempt.lock().per_second(self.watched, now)
     }
 
-    /// Counts a new connection. If its address has exceeded its rate, returns how long to hold the connection before it is closed.
+    /// Counts a new connection. If its address has exceeded its rate, returns how long to hold the connection before it
+    /// is closed.
     pub fn too_often(&self, address: IpAddr) -> Option<Duration> {
         let quota = of_address(&self.published.image(), address.to_canonical())?;
         let (usage, now) = (&self.connected, self.clock.uptime());
@@ -119,6 +126,7 @@ impl Usage {
         if pause == 0 {
             return None;
         }
+        // The connection is refused, so it must not count towards the rate.
         usage.note(&quota, -1.0, now);
         let steps = (pause.min(self.longest_ms) + STEP_MS - 1) / STEP_MS;
         Some(milliseconds(steps * STEP_MS))
@@ -126,6 +134,7 @@ impl Usage {
 }
 
 impl Context {
+    /// The quota that applies to this user and client id; `None` if there is no limit.
     fn quota(&self, what: Use) -> Option<Quota> {
         let client_id = self.client_id.as_deref().unwrap_or_default();
         quota(
@@ -157,8 +166,8 @@ impl Context {
         self.quota(Use::Fetch)
     }
 
-    /// Counts bytes for a consumer, and returns its throttle time in milliseconds. `for_time_ms` is its throttle time for the request quota. If
-    /// either is above zero, the consumer gets no records now, so the bytes are not counted.
+    /// Counts bytes for a consumer, and returns its throttle time in milliseconds. `for_time_ms` is its throttle time
+    /// for the request quota. If either is above zero, the consumer gets no records now, so the bytes are not counted.
     pub fn fetched(&self, quota: &Quota, bytes: usize, for_time_ms: i32) -> i32 {
         let (usage, now) = (&self.usage.fetched, self.usage.clock.uptime());
         let pause = usage.note(quota, bytes as f64, now);
@@ -168,8 +177,8 @@ impl Context {
         self.mute(pause)
     }
 
-    /// Reads for a consumer, and returns the throttle time that its request quota would require for that, in milliseconds. The time itself is counted
-    /// later, by `timed`.
+    /// Reads for a consumer, and returns the throttle time that its request quota would require for that, in
+    /// milliseconds. The time itself is counted later, by `timed`.
     pub async fn reading<T>(&self, reading: impl Future<Output = T>) -> (T, i32) {
         let Some(quota) = self.quota(Use::Request) else {
             return (reading.await, 0);
@@ -214,12 +223,14 @@ impl Context {
         self.note_time(quota, percent(took))
     }
 
+    /// Adds request time to the quota, or takes it back if it is negative. Returns the throttle time in milliseconds.
     fn note_time(&self, quota: &Quota, percent: f64) -> i32 {
         let (usage, now) = (&self.usage, self.usage.clock.uptime());
         usage.worked.note(quota, percent, now).min(usage.longest_ms) as i32
     }
 
-    /// Adds the throttle time to the metrics. If two quotas are exceeded, only the one with the longer time is counted, as in Kafka.
+    /// Adds the throttle time to the metrics. If two quotas are exceeded, only the one with the longer time is counted,
+    /// as in Kafka.
     fn note_pause(&self, for_time_ms: i32) {
         let for_bytes_ms = self.peer.muted_ms();
         let usage = &self.usage;
@@ -236,8 +247,8 @@ impl Context {
         }
     }
 
-    /// The client's quota for changes through this controller (KIP-599). From version `strict_since` of a request on, changes beyond the quota are
-    /// refused. With older versions they are made, and the client is delayed afterwards.
+    /// The client's quota for changes through this controller (KIP-599). From version `strict_since` of a request on,
+    /// changes beyond the quota are refused. With older versions they are made, and the client is delayed afterwards.
     pub fn permits(&self, strict_since: i16) -> Spending {
         Spending {
             usage: self.usage.clone(),
@@ -275,7 +286,9 @@ async fn measured<T>(working: impl Future<Output = T>) -> (T, Duration) {
 pub struct Spending {
     usage: Arc<Usage>,
     quota: Option<Quota>,
+    /// Whether changes beyond the quota are refused. Otherwise they are made, and the client is throttled afterwards.
     strict: bool,
+    /// The longest throttle time that a change of this request has caused.
     pause_ms: AtomicI64,
 }
 

@@ -1,4 +1,11 @@
 //! The users who can log in on a listener, from its configuration and from the cluster's metadata.
+//!
+//! Each SASL mechanism has its own source:
+//!
+//! - PLAIN: the options `user_NAME` in the listener's `sasl.jaas.config`.
+//! - SCRAM: the credentials and delegation tokens in the metadata.
+//! - OAUTHBEARER: no list of users. The token names its user, and is checked as the listener's configuration says.
+//! - GSSAPI: the Kerberos ticket names a principal, which rules turn into a user name.
 
 use crate::quorum::observer::Published;
 use ottla_base::clock::SharedClock;
@@ -27,6 +34,7 @@ use tokio::sync::watch;
 use tracing::info;
 use twox_hash::XxHash3_64;
 
+/// The login module whose options `user_NAME="password"` define the users of SASL/PLAIN.
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 /// Where a node finds its users: in its configuration and in the cluster's metadata.
@@ -62,8 +70,8 @@ pub fn mechanisms(config: &BrokerConfig, listener: &str) -> Vec<Mechanism> {
     enabled.iter().filter_map(|name| Mechanism::from_name(name)).collect()
 }
 
-/// Parsed values of `sasl.jaas.config`, by configuration key, each with the text that it was parsed from. Every step of a login needs the value, even
-/// for clients that never authenticate, and it may contain ten thousand users.
+/// Parsed values of `sasl.jaas.config`, by configuration key, each with the text that it was parsed from. Every step of
+/// a login needs the value, even for clients that never authenticate, and it may contain ten thousand users.
 #[derive(Default)]
 struct Read(Mutex<HashMap<String, (String, Arc<Login>)>>);
 
@@ -85,6 +93,7 @@ pub struct UserDirectory {
     image: Arc<Image>,
     /// The login module from `sasl.jaas.config`. Its options contain the users of PLAIN.
     login: Option<Arc<Login>>,
+    /// How OAUTHBEARER tokens are checked; `None` for other mechanisms, or if the configuration for it is invalid.
     tokens: Option<Tokens>,
     config: Arc<BrokerConfig>,
     #[cfg(feature = "gssapi")]
@@ -93,6 +102,7 @@ pub struct UserDirectory {
 }
 
 impl UserDirectory {
+    /// The users as they are now. Later changes of the configuration or the metadata do not affect the result.
     pub fn of(sources: &UserSources, listener: &str, mechanism: Mechanism) -> UserDirectory {
         let config = sources.config();
         let login = sources.parsed.login(&config, listener, mechanism);
@@ -124,17 +134,20 @@ fn written<'c>(config: &'c BrokerConfig, listener: &str, mechanism: Mechanism) -
     Some((key, text))
 }
 
+/// The listener's rules for OAUTHBEARER tokens, from its configuration and the options of its login module.
 fn tokens(config: &BrokerConfig, listener: &str, login: Option<&Login>) -> Result<Tokens, String> {
     let none = BTreeMap::new();
     config.tokens(listener, login.map_or(&none, |login| &login.options))
 }
 
+/// The Kerberos credentials that the login module names for this broker.
 #[cfg(feature = "gssapi")]
 fn credentials(login: Option<&Login>) -> Result<Credentials, String> {
     let login = login.ok_or("GSSAPI: there is no sasl.jaas.config that names a keytab")?;
     Ok(Credentials::new(&login.options))
 }
 
+/// The rules that turn a Kerberos principal into a user name.
 #[cfg(feature = "gssapi")]
 fn rules(config: &BrokerConfig, listener: &str, default_realm: String) -> Result<Rules, String> {
     let key = "sasl.kerberos.principal.to.local.rules";
@@ -231,8 +244,9 @@ impl Users for UserDirectory {
 
 /// Made-up credentials for an unknown SCRAM user, so that clients cannot find out which users exist.
 ///
-/// The user name selects a real user, whose iteration count and kind of salt are copied. So each combination is as common among unknown names as
-/// among real users. All brokers select the same user at any time. If a user is added or removed, only the few names that select this user change.
+/// The user name selects a real user, whose iteration count and kind of salt are copied. So each combination is as
+/// common among unknown names as among real users. All brokers select the same user at any time. If a user is added or
+/// removed, only the few names that select this user change.
 fn made_up(users: &[(&str, &ScramCredential)], name: &str, hash: scram::Mechanism) -> Option<ScramCredential> {
     let secret = &users.first()?.1.server_key;
     let draw = |what: &str| hash.sign(secret, format!("{what} of {name}").as_bytes());
