@@ -1,6 +1,9 @@
 //! The partitions that one fetcher follows: the progress of each, the next request, and what a response means.
 //!
 //! This file does no I/O: the clock is an argument, and the caller that changes a log reports its new state.
+//!
+//! A partition is fetched only while the state of its log is known. After a new leader epoch or a failure that state is
+//! dropped, and the task has to look it up again (`unknown`, then `found`).
 
 use crate::replication::following::{Diverging, Fetched, Standing};
 use ottla_base::clock::Uptime;
@@ -21,6 +24,7 @@ const FIRST_PAUSE_MS: i64 = 25;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     pub leader_epoch: LeaderEpoch,
+    /// The state of the log when the request was built. Its end is the fetch offset.
     pub standing: Standing,
 }
 
@@ -29,12 +33,15 @@ pub struct Asked {
 pub enum Meaning {
     /// The partition's leader epoch or log end offset has changed since the request.
     Outdated,
+    /// The normal case: append the records, if there are any, and take over the leader's high watermark.
     Append(Fetched),
+    /// The logs diverge, so this one has to be truncated first.
     Cut(Diverging),
     /// The leader has answered, so this replica can truncate records that are missing or damaged.
     CopyAgain,
     /// The leader does not have the requested offset. The start and end of its log tell what to do.
     OutOfRange,
+    /// Any other error. The partition is paused and tried again.
     Refused(ErrorCode),
 }
 
@@ -57,6 +64,7 @@ pub enum Reset {
 }
 
 impl Range {
+    /// What a follower whose log ends at `own_end` has to do after OFFSET_OUT_OF_RANGE.
     pub fn reset(self, own_end: Offset) -> Reset {
         match own_end {
             _ if self.end < own_end => Reset::CutTo(self.end),
@@ -86,6 +94,8 @@ impl One {
         self.standing.map(|standing| Asked { leader_epoch, standing })
     }
 
+    /// Whether the log has reached the leader's last known high watermark. This is the follower's own estimate, for the
+    /// throttle. It does not say that the replica is in the ISR.
     fn is_in_sync(&self) -> bool {
         let has = self.standing.map(|standing| standing.end);
         self.committed.is_some() && has >= self.committed
@@ -96,7 +106,8 @@ impl One {
     }
 }
 
-/// Pause after a failure. It doubles each time, because most problems disappear quickly when brokers learn of a metadata change.
+/// Pause after a failure. It doubles each time, because most problems disappear quickly when brokers learn of a
+/// metadata change.
 pub fn pause(failures: u32, longest_ms: i64) -> i64 {
     (FIRST_PAUSE_MS << failures.min(16)).min(longest_ms)
 }
@@ -134,6 +145,7 @@ impl Followed {
         self.touched.insert(key);
     }
 
+    /// Stops following a partition. The next request tells the leader to remove it from the fetch session.
     pub fn leave(&mut self, key: &Key) {
         self.partitions.remove(key);
         self.waiting.remove(key);
@@ -169,7 +181,8 @@ impl Followed {
         waiting.map(|one| one.paused_until.unwrap_or(now).max(now)).min()
     }
 
-    /// Stops fetching partitions that are `throttled`, unless they are in sync, until the next call. Returns whether there are any.
+    /// Stops fetching partitions that are `throttled`, unless they are in sync, until the next call. Returns whether
+    /// there are any.
     pub fn hold_back(&mut self, throttled: impl Fn(&Key) -> bool) -> bool {
         let held_back = self.partitions.iter();
         let held_back = held_back.filter(|(key, one)| !one.is_in_sync() && throttled(key));
@@ -184,7 +197,8 @@ impl Followed {
         self.touched.extend(self.held_back.drain());
     }
 
-    /// All partitions to fetch. Those that have waited longest for records come first.
+    /// All partitions to fetch. Those that have waited longest for records come first. The leader fills its response in
+    /// this order, so no partition starves.
     pub fn all(&mut self) -> Vec<(Key, Asked)> {
         self.touched.clear();
         let known = self.partitions.iter();
@@ -274,6 +288,7 @@ impl Followed {
         failures
     }
 
+    /// The partition, if it is still followed in this leader epoch. Results from an older epoch are thus ignored.
     fn of(&mut self, key: &Key, leader_epoch: LeaderEpoch) -> Option<&mut One> {
         self.partitions
             .get_mut(key)

@@ -1,6 +1,7 @@
 //! Replicates partitions from the brokers that lead them, with one or more tasks and connections per leader.
 //!
-//! `followed` and `session` decide, `task` does the I/O. When the cluster metadata changes, the broker calls `Fetchers::follow`.
+//! `followed` and `session` decide, `task` does the I/O. When the cluster metadata changes, the broker calls
+//! `Fetchers::follow`.
 
 mod followed;
 mod requests;
@@ -40,12 +41,14 @@ struct Surroundings {
     brokers: Arc<Brokers>,
     clock: SharedClock,
     config: Config,
+    /// The latest metadata, for the addresses of leaders and the names of topics.
     image: ArcSwap<Image>,
     /// Epoch of this broker's registration; `None` until it is registered.
     broker_epoch: watch::Sender<Option<Arc<AtomicI64>>>,
 }
 
 impl Surroundings {
+    /// The metadata of the last call of `Fetchers::follow`. It may be newer than the published image.
     fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
@@ -55,6 +58,7 @@ impl Surroundings {
 #[derive(Default)]
 struct Post {
     followed: Mutex<Followed>,
+    /// Wakes the fetcher when it has new partitions or the throttle may have changed.
     changed: Notify,
 }
 
@@ -68,6 +72,7 @@ struct Running {
     places: HashMap<Key, FetcherKey>,
     /// Value of `num.replica.fetchers` when the partitions were assigned.
     each: usize,
+    /// Set by `stop`, so that later metadata starts no new fetchers.
     stopped: bool,
 }
 
@@ -78,6 +83,7 @@ pub struct Fetchers {
 }
 
 impl Fetchers {
+    /// No fetcher runs yet: `follow` assigns partitions, and `begin` lets the tasks start.
     pub fn new(
         hosting: &Hosting,
         clock: SharedClock,
@@ -98,7 +104,8 @@ impl Fetchers {
         }
     }
 
-    /// Call this when the broker is registered. Fetchers start only then, because their requests contain the broker epoch.
+    /// Call this when the broker is registered. Fetchers start only then, because their requests contain the broker
+    /// epoch.
     pub fn begin(&self, broker_epoch: Arc<AtomicI64>) {
         self.around.broker_epoch.send_replace(Some(broker_epoch));
     }
@@ -117,6 +124,7 @@ impl Fetchers {
         let each = usize::try_from((self.around.config)().num_replica_fetchers())
             .unwrap_or(1)
             .max(1);
+        // `num.replica.fetchers` can change while the broker runs. Then all partitions are distributed anew.
         if std::mem::replace(&mut running.each, each) != each {
             let all: Vec<Key> = running.places.keys().copied().collect();
             all.iter().for_each(|key| self.place(&mut running, image, key));
@@ -125,6 +133,7 @@ impl Fetchers {
             .partitions
             .iter()
             .for_each(|key| self.place(&mut running, image, key));
+        // Fetchers without partitions end, which also closes their connections.
         running.posts.retain(|_, (post, task)| {
             let is_needed = !post.followed.lock().is_empty();
             if !is_needed {
@@ -138,6 +147,8 @@ impl Fetchers {
         }
     }
 
+    /// Assigns a partition to a fetcher for its current leader, and starts that fetcher if needed. If this broker does
+    /// not follow the partition, it is only removed from its previous fetcher.
     fn place(&self, running: &mut Running, image: &Image, key: &Key) {
         let node_id = self.around.node_id;
         let partition = image.partition(key.0, key.1);
@@ -157,6 +168,7 @@ impl Fetchers {
         post.changed.notify_one();
     }
 
+    /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
     fn spawn(&self, place: FetcherKey) -> (Arc<Post>, JoinHandle<()>) {
         let (around, post) = (self.around.clone(), Arc::new(Post::default()));
         let given = post.clone();
@@ -199,6 +211,7 @@ impl Fetchers {
 }
 
 impl Running {
+    /// Removes a partition from its fetcher. The fetcher itself ends in `follow`, if it has nothing left.
     fn leave(&mut self, key: &Key) {
         if let Some(place) = self.places.remove(key)
             && let Some((post, _)) = self.posts.get(&place)
@@ -208,7 +221,8 @@ impl Running {
     }
 }
 
-/// Number of the fetcher for a partition. It distributes the partitions of one topic, and also the first partitions of different topics.
+/// Number of the fetcher for a partition. It distributes the partitions of one topic, and also the first partitions of
+/// different topics.
 fn number((topic_id, index): &Key, each: usize) -> usize {
     let first = crc32c::crc32c(&topic_id.0) as usize;
     first.wrapping_add(usize::try_from(*index).unwrap_or(0)) % each

@@ -13,7 +13,8 @@ use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsReques
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
 
-/// The follower's identity. The leader compares the broker epoch, so that a follower that has restarted meanwhile does not count as in sync (KIP-903).
+/// The follower's identity. The leader compares the broker epoch, so that a follower that has restarted meanwhile does
+/// not count as in sync (KIP-903).
 #[derive(Clone, Copy, Debug)]
 pub struct Asker {
     pub node_id: i32,
@@ -45,6 +46,7 @@ impl Asker {
         let most = config.replica_fetch_wait_max_ms().max(0);
         let left = until.map(|until| i32::try_from((until - now).max(0)).unwrap_or(most));
         FetchRequest {
+            // The id is set in both places, because Fetch v15 has moved it into `replica_state`.
             replica_id: self.node_id,
             replica_state: ReplicaState {
                 replica_id: self.node_id,
@@ -86,13 +88,16 @@ impl Asker {
     }
 }
 
-/// An offset that no log reaches. The leader responds with OFFSET_OUT_OF_RANGE and learns nothing about the follower's log.
+/// An offset that no log reaches. The leader responds with OFFSET_OUT_OF_RANGE and learns nothing about the follower's
+/// log.
 pub const BEHIND_ALL_LOGS: Offset = Offset::MAX;
 
+/// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
 fn partition(index: PartitionId, asked: Asked, most_bytes: i32) -> FetchPartition {
     let Asked { leader_epoch, standing } = asked;
     if standing.is_to_be_cut {
-        // If it requested the end of its log, this replica could join the ISR, be elected, and bring back records that must be truncated.
+        // If it requested the end of its log, this replica could join the ISR, be elected, and bring back records that
+        // must be truncated.
         return FetchPartition {
             partition: index,
             current_leader_epoch: leader_epoch,
@@ -113,6 +118,7 @@ fn partition(index: PartitionId, asked: Asked, most_bytes: i32) -> FetchPartitio
     }
 }
 
+/// The partitions that leave the session. Neighbours of the same topic share an entry.
 fn forgotten(keys: Vec<Key>) -> Vec<ForgottenTopic> {
     let mut topics: Vec<ForgottenTopic> = Vec::new();
     for (topic_id, index) in keys {

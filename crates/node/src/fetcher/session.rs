@@ -1,8 +1,12 @@
 //! The follower's side of a fetch session (KIP-227): a request contains only what has changed since the last one.
+//!
+//! The first request has epoch 0 and names all partitions. If the leader creates a session, its response has the id,
+//! and each later request increases the epoch by one. After an error the follower starts again with epoch 0.
 
 use crate::fetcher::followed::{Asked, Key};
 use std::collections::HashMap;
 
+/// The session id in the response of a leader that keeps no session.
 const NO_SESSION: i32 = 0;
 /// Requests a new session with all partitions, and ends any old one.
 const FIRST_EPOCH: i32 = 0;
@@ -11,6 +15,7 @@ const FIRST_EPOCH: i32 = 0;
 #[derive(Default)]
 pub struct Session {
     id: i32,
+    /// The epoch of the next request.
     epoch: i32,
     /// The latest request for each partition in the session.
     asked: HashMap<Key, Asked>,
@@ -21,7 +26,9 @@ pub struct Session {
 pub struct Questions {
     pub session_id: i32,
     pub session_epoch: i32,
+    /// The partitions that are new in the session, or whose request has changed.
     pub ask: Vec<(Key, Asked)>,
+    /// The partitions that the leader should remove from the session.
     pub forget: Vec<Key>,
 }
 
@@ -54,6 +61,8 @@ impl Session {
         self.questions(ask, forget)
     }
 
+    /// Returns `None` if there is nothing to fetch and nothing to forget. A request without any change is still needed,
+    /// because it fetches all partitions of the session.
     fn questions(&self, ask: Vec<(Key, Asked)>, forget: Vec<Key>) -> Option<Questions> {
         let is_something = !self.asked.is_empty() || !forget.is_empty();
         is_something.then_some(Questions {
@@ -69,6 +78,7 @@ impl Session {
         self.asked.len()
     }
 
+    /// The request for this partition as the leader remembers it. It may have been sent many fetches ago.
     pub fn asked(&self, key: &Key) -> Option<&Asked> {
         self.asked.get(key)
     }

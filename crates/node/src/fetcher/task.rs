@@ -1,4 +1,7 @@
 //! One fetcher: fetches partitions from one leader, and changes their logs as the responses demand.
+//!
+//! Each round looks up the logs of new partitions, sends one Fetch request, and processes its response. An error of a
+//! partition pauses only that partition. If the whole request fails, the fetcher pauses and begins a new fetch session.
 
 use crate::fetcher::followed::{Asked, Key, Meaning, Range, Reset, pause};
 use crate::fetcher::requests::Asker;
@@ -25,13 +28,16 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-/// If a response has more bytes of records, it is processed as blocking work, so that the other tasks of this thread move to another thread.
+/// If a response has more bytes of records, it is processed as blocking work, so that the other tasks of this thread
+/// move to another thread.
 const MUCH: usize = 64 << 10;
-/// Minimum time to wait for a response before new partitions are added to the request. A leader with new records answers sooner.
+/// Minimum time to wait for a response before new partitions are added to the request. A leader with new records
+/// answers sooner.
 const BEFORE_NEWCOMERS: Duration = Duration::from_millis(10);
 /// Additional wait for each partition in the request, because the whole request must be sent again.
 const PER_PARTITION: Duration = Duration::from_micros(100);
-/// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at different times.
+/// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
+/// different times.
 const PASSING: u32 = 10;
 
 /// A task that follows one leader.
@@ -43,7 +49,8 @@ pub struct Fetcher {
     broker_epoch: Arc<AtomicI64>,
     /// How many requests to the leader have failed in a row.
     failures: u32,
-    /// Whether to wait for the next response even if new partitions arrive. Set if the last response had many records or was not waited for.
+    /// Whether to wait for the next response even if new partitions arrive. Set if the last response had many records
+    /// or was not waited for.
     busy: bool,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
@@ -129,6 +136,7 @@ impl Fetcher {
         (questions, until)
     }
 
+    /// Waits while there is nothing to fetch: until the partitions change, or until a pause or the throttle ends.
     async fn rest(&self, until: Option<Uptime>) {
         let changed = self.post.changed.notified();
         match until {
@@ -138,6 +146,7 @@ impl Fetcher {
         }
     }
 
+    /// Sends one request and processes the response. An error means that the request has failed as a whole.
     async fn fetch(&mut self, questions: Questions, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
         let (image, config) = (self.around.image(), (self.around.config)());
         let request = self.asker().fetch(&config, questions, now, until);
@@ -145,10 +154,12 @@ impl Fetcher {
         let newcomers = newcomers(&self.post, &self.around.clock, self.session.len());
         let answer: FetchResponse = tokio::select! {
             answer = self.leader.ask(&image, &config, version, &request) => answer?,
-            // The leader is still waiting for records of the other partitions. The connection is closed, which ends the fetch session.
+            // The leader is still waiting for records of the other partitions. The connection is closed, which ends the
+            // fetch session.
             () = newcomers, if !self.busy => {
                 self.session.begin_anew();
-                // The next response is waited for even if more partitions arrive. Otherwise no response might ever be read.
+                // The next response is waited for even if more partitions arrive. Otherwise no response might ever be
+                // read.
                 self.busy = true;
                 return Ok(());
             }
@@ -171,6 +182,8 @@ impl Fetcher {
         Ok(())
     }
 
+    /// The identity for the next request. The broker epoch is read each time, because it changes if the broker
+    /// registers again.
     fn asker(&self) -> Asker {
         Asker {
             node_id: self.around.node_id,
@@ -210,12 +223,15 @@ impl Fetcher {
             act()
         }
         if outdated {
-            // The leader assumes that this replica knows what it has just sent. With a new session it sends everything again.
+            // The leader assumes that this replica knows what it has just sent. With a new session it sends everything
+            // again.
             self.session.begin_anew();
         }
         lost
     }
 
+    /// Changes the log of one partition as the response demands. A response that should have changed the log but did
+    /// not counts as a failure, because the same request would otherwise be repeated without a pause.
     fn obey(&self, key: &Key, asked: &Asked, meaning: Meaning) {
         let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
         let throttle = &self.around.brokers.throttles.follower;
@@ -263,11 +279,14 @@ impl Fetcher {
             .unwrap_or_else(|_| Err(Rejection::new(ErrorCode::UnknownServerError, "it broke off")))
     }
 
+    /// Finds the local replica, and creates its log if it is only planned.
     fn partition(&self, key: &Key) -> Result<Arc<Partition>, Rejection> {
         let found = self.around.replicas.find(&self.around.image(), key.0, key.1);
         found.map_err(|error| Rejection::new(error, "there is no log here"))
     }
 
+    /// Stores the new state of a log, or pauses the partition after a failure. A series of failures is logged at most
+    /// once.
     fn settle(&self, key: &Key, epoch: LeaderEpoch, done: Result<Standing, Rejection>) {
         let rejection = match done {
             Ok(standing) => return self.post.followed.lock().done(key, epoch, standing),
@@ -335,6 +354,7 @@ impl Fetcher {
         Ok(())
     }
 
+    /// Sends ListOffsets for the special timestamp `at`, and returns the offset or the error of each partition.
     async fn offsets(
         &mut self,
         partitions: &[(CompactString, i32, LeaderEpoch)],
@@ -361,6 +381,7 @@ impl Fetcher {
 
     /// Pauses after a failed request. The error is logged once, until the leader answers again.
     async fn failed(&mut self, error: &io::Error) {
+        // The second failure in a row is the one that is logged, so a single lost connection causes no warning.
         if self.failures == 1 {
             warn!("Broker {} cannot be followed: {error}", self.leader.id);
         }
@@ -376,8 +397,8 @@ impl Fetcher {
     }
 }
 
-/// Returns once there are new partitions that would have to wait for the response to the current request. A larger request is more expensive to repeat, so
-/// the minimum wait grows with its size.
+/// Returns once there are new partitions that would have to wait for the response to the current request. A larger
+/// request is more expensive to repeat, so the minimum wait grows with its size.
 async fn newcomers(post: &Post, clock: &SharedClock, asked: usize) {
     let at_least = BEFORE_NEWCOMERS + asked as u32 * PER_PARTITION;
     tokio::time::sleep(at_least).await;
@@ -401,6 +422,7 @@ fn passes(error: ErrorCode) -> bool {
     )
 }
 
+/// Logs a truncation. It is a warning if committed records are lost, as after an unclean leader election.
 fn tell_cut(partition: &Partition, before: &Standing, after: &Standing) {
     let name = format!("{}-{}", partition.topic, partition.index);
     let (from, to) = (before.end, after.end);

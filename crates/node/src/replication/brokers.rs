@@ -1,4 +1,5 @@
-//! State that all partitions of this broker share: its id, the brokers that may be in sync, pending ISR changes, replication throttles and traffic counters.
+//! State that all partitions of this broker share: its id, the brokers that may be in sync, pending ISR changes,
+//! replication throttles and traffic counters.
 
 use crate::replication::leader::ActiveBrokers;
 use crate::replication::throttles::Throttles;
@@ -16,12 +17,15 @@ pub struct Brokers {
     pub own: NodeId,
     clock: SharedClock,
     active: RwLock<ActiveBrokers>,
+    /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
+    /// lagging.
     longest_lag_ms: AtomicI64,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
     pub isr_wanted: Notify,
     pub throttles: Throttles,
+    /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
 }
 
@@ -39,10 +43,12 @@ impl Brokers {
         }
     }
 
+    /// The time for measuring durations, such as a follower's lag. It never jumps.
     pub fn now(&self) -> Uptime {
         self.clock.uptime()
     }
 
+    /// The wall clock time, for timestamps.
     pub fn date(&self) -> Timestamp {
         self.clock.now()
     }
@@ -61,16 +67,19 @@ impl Brokers {
         self.active.read()
     }
 
+    /// Updates the list of active brokers from new metadata.
     pub fn follow(&self, image: &Image) {
         let active = image.brokers().filter(|broker| broker.is_active());
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
     }
 
+    /// Notes that a partition has an ISR proposal, and wakes the task that sends it (`chores/isr.rs`).
     pub fn want_isr(&self, topic_id: Uuid, partition: PartitionId) {
         self.to_alter.lock().insert((topic_id, partition));
         self.isr_wanted.notify_one();
     }
 
+    /// Returns the partitions with ISR proposals, and empties the list.
     pub fn take_to_alter(&self) -> BTreeSet<(Uuid, PartitionId)> {
         std::mem::take(&mut self.to_alter.lock())
     }

@@ -1,7 +1,10 @@
 //! Changes a follower's log as the leader's fetch response demands: appends, truncates, or begins anew.
 //!
-//! Each step names the leader epoch in which it was decided, and holds the lock on the partition's role. So a delayed response cannot change the log in a
-//! newer epoch.
+//! Each step names the leader epoch in which it was decided, and holds the lock on the partition's role. So a delayed
+//! response cannot change the log in a newer epoch.
+//!
+//! The fetcher calls these methods (`fetcher/task.rs`). Each returns the new `Standing` of the log, from which the next
+//! fetch request is built.
 
 use crate::replication::partition::{Held, Partition};
 use bytes::Bytes;
@@ -13,16 +16,17 @@ use ottla_disk::log::Missed;
 use std::sync::atomic::Ordering;
 use tracing::warn;
 
-/// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's own
-/// log has records of a transaction whose marker is empty.
+/// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
+/// own log has records of a transaction whose marker is empty.
 const MOST_COPIES: u32 = 3;
 
 /// Progress of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
+    /// The log end offset, or the first doubtful offset if there is one.
     pub end: Offset,
-    /// Whether records after `end` are missing or damaged. They are truncated once the leader has answered. Until then this replica must not count as in
-    /// sync.
+    /// Whether records after `end` are missing or damaged. They are truncated once the leader has answered. Until then
+    /// this replica must not count as in sync.
     pub is_to_be_cut: bool,
     /// Latest leader epoch in the log; -1 if there is none.
     pub last_epoch: LeaderEpoch,
@@ -46,6 +50,7 @@ pub struct Diverging {
 }
 
 impl Partition {
+    /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch.
     pub fn standing(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
         self.follow(epoch, |_| Ok(()))
     }
@@ -115,10 +120,12 @@ impl Partition {
         Ok(has_missed && !held.may_be_elected)
     }
 
-    /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require more.
+    /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require
+    /// more.
     pub fn cut_diverging(&self, epoch: LeaderEpoch, theirs: Diverging, now: Timestamp) -> Result<Standing, Rejection> {
         self.change(epoch, now, |Held { log, .. }| {
             let own = log.epoch_end_offset(theirs.epoch);
+            // The end of the log is the upper limit, because a truncation cannot add records.
             let at = parting(own, theirs).min(log.end_offset());
             log.truncate_to(at, now)
         })
@@ -139,7 +146,8 @@ impl Partition {
         self.change(epoch, now, |held| held.log.truncate_fully_and_start_at(offset, now))
     }
 
-    /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated first, so that they are copied again.
+    /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated first, so that they
+    /// are copied again.
     fn change(
         &self,
         epoch: LeaderEpoch,
@@ -157,6 +165,8 @@ impl Partition {
         })
     }
 
+    /// Runs `act` under the lock on the role if this broker still follows in `epoch`, and returns the state of the log
+    /// after it.
     fn follow(
         &self,
         epoch: LeaderEpoch,
@@ -187,17 +197,19 @@ impl Partition {
     }
 }
 
-/// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica with a truncated log must never be
-/// elected.
+/// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
+/// with a truncated log must never be elected.
 fn must_wait(held: &Held) -> bool {
     let log = &held.log;
     held.may_be_elected && log.doubtful_from().is_some_and(|from| from < log.end_offset())
 }
 
-/// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the leader's, with its end offset.
+/// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the
+/// leader's, with its end offset.
 fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
     match own {
-        // This log does not have the leader's epoch. Everything after the previous epoch is removed; the next response tells whether more must go.
+        // This log does not have the leader's epoch. Everything after the previous epoch is removed; the next response
+        // tells whether more must go.
         Some((epoch, end)) if epoch < theirs.epoch => end,
         Some((_, end)) => end.min(theirs.end),
         None => theirs.end,

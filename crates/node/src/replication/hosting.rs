@@ -1,6 +1,11 @@
-//! Applies changes of the cluster metadata to the partitions on this broker: creates, configures and deletes their logs, and changes their roles.
+//! Applies changes of the cluster metadata to the partitions on this broker: creates, configures and deletes their
+//! logs, and changes their roles.
 //!
-//! This happens before the new image is published, so that a Metadata response names a leader only once it accepts writes.
+//! This happens before the new image is published, so that a Metadata response names a leader only once it accepts
+//! writes.
+//!
+//! Begin with `Hosting::apply`. `load` opens the existing logs at the start and finds those that have lost records.
+//! `begin_move` and `move_on` move a log to another log dir.
 
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
@@ -33,7 +38,8 @@ pub struct Hosting {
     pub dirs: Arc<LogDirs>,
     pub replicas: Arc<Replicas>,
     pub brokers: Arc<Brokers>,
-    /// Notified when logs must be created in the background, or when the controller must learn the log dirs of replicas.
+    /// Notified when logs must be created in the background, or when the controller must learn the log dirs of
+    /// replicas.
     pub planned: Notify,
     pub placements: Arc<Placements>,
 }
@@ -42,7 +48,9 @@ pub struct Hosting {
 struct SettingsOf<'a> {
     broker: &'a BrokerConfig,
     image: &'a Image,
+    /// The settings of topics without configs of their own.
     usual: Arc<LogSettings>,
+    /// The settings that were already computed, by topic id.
     own: HashMap<Uuid, Arc<LogSettings>>,
 }
 
@@ -57,6 +65,7 @@ impl<'a> SettingsOf<'a> {
         }
     }
 
+    /// The log settings of a topic: its own configs on top of the broker's defaults.
     fn compute(&self, topic: &str) -> Arc<LogSettings> {
         let Some(own) = self.image.topic_config(topic) else {
             return self.usual.clone();
@@ -66,6 +75,7 @@ impl<'a> SettingsOf<'a> {
         Arc::new(log_settings(&config, self.broker))
     }
 
+    /// Like `compute`, but only once per topic, so that all its partitions share the result.
     fn of(&mut self, topic: &Topic) -> Arc<LogSettings> {
         if let Some(known) = self.own.get(&topic.id) {
             return known.clone();
@@ -84,6 +94,7 @@ struct KnownTopics<'a> {
 }
 
 impl Catalogue for KnownTopics<'_> {
+    /// A folder with another topic id belongs to a deleted topic of the same name, so it does not count.
     fn topic_id(&self, topic: &str, partition: PartitionId, found: Option<Uuid>) -> Option<Uuid> {
         let known = self.image.topic(topic)?;
         let here = known.partition(partition)?.replicas.contains(&self.node_id);
@@ -162,8 +173,8 @@ impl Hosting {
         report
     }
 
-    /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record, the
-    /// copy was complete and becomes the log. Returns those replicas, because they may lack their latest records.
+    /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record,
+    /// the copy was complete and becomes the log. Returns those replicas, because they may lack their latest records.
     fn adopt_orphans(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
         let mut orphans = self.dirs.orphans();
         orphans.retain(|copy| {
@@ -188,8 +199,8 @@ impl Hosting {
             .collect()
     }
 
-    /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more, or `directory::LOST`. They begin
-    /// anew, without records.
+    /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more,
+    /// or `directory::LOST`. They begin anew, without records.
     fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
         let dirs = self.dirs.dirs();
         if dirs.iter().any(|dir| !dir.is_online()) {
@@ -215,7 +226,7 @@ impl Hosting {
         self.dirs.get(topic, index).is_some() || self.dirs.is_broken(topic, index)
     }
 
-    /// Checks all replicas that lack records.
+    /// Checks for each replica that lacks records whether it may be elected again.
     pub fn follow_losses(&self, image: &Image) {
         for (topic_id, index) in self.placements.lacking() {
             if let Some(topic) = image.topic_by_id(topic_id)
@@ -247,6 +258,7 @@ impl Hosting {
         }
     }
 
+    /// Removes replicas from the list of losses on the disk (`.ottla_lost`).
     fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) {
         if let Err(error) = self.dirs.settle_losses(settled) {
             warn!("After the next start, replicas count as incomplete that are complete: {error}");
@@ -338,7 +350,8 @@ impl Hosting {
             index,
             choice: match wanted {
                 directory::UNASSIGNED | directory::MIGRATING => Choice::FewestLogs,
-                // No dir has the id `LOST`. As with a dir that is missing, the log begins anew, unless it may be in a dir that is offline.
+                // No dir has the id `LOST`. As with a dir that is missing, the log begins anew, unless it may be in a
+                // dir that is offline.
                 id => Choice::Dir(id),
             },
             settings: settings.of(topic),
@@ -351,6 +364,7 @@ impl Hosting {
         !there
     }
 
+    /// Ends a replica that was deleted or reassigned, and deletes its log.
     fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
         if let Some(partition) = self.replicas.remove(topic.id, index) {
             partition.leave();
@@ -390,8 +404,8 @@ impl Hosting {
         begun
     }
 
-    /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even if
-    /// the metadata does not show that yet.
+    /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even
+    /// if the metadata does not show that yet.
     fn withdraw_move(&self, topic: &str, partition: PartitionId) {
         if let Some(hosted) = self.dirs.hosted(topic, partition)
             && let Some(directory) = hosted.dir.id()
@@ -400,16 +414,19 @@ impl Hosting {
         }
     }
 
+    /// Notes the log dir of a replica, and wakes the task that tells the controller (`chores/placing.rs`).
     fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
         self.placements.place(replica, directory);
         self.planned.notify_one();
     }
 
+    /// Whether any log is being moved to another log dir, so that `move_on` has work to do.
     pub fn is_moving(&self) -> bool {
         self.dirs.is_moving()
     }
 
-    /// Copies the next piece of each moving log, and replaces logs whose copies are complete. Returns the number of copied bytes.
+    /// Copies the next piece of each moving log, and replaces logs whose copies are complete. Returns the number of
+    /// copied bytes.
     pub fn move_on(&self, now: Timestamp) -> u64 {
         let mut copied = 0;
         for moving in self.dirs.moves() {
@@ -430,12 +447,15 @@ impl Hosting {
         copied
     }
 
+    /// One step of a move (KIP-113): copies a piece, or lets the complete copy replace the log. Returns the number of
+    /// copied bytes.
     fn move_one(&self, moving: &Move, now: Timestamp) -> Result<u32, Rejection> {
         let (log, copy) = (&moving.log.log, &moving.copy.log);
         let committed = log.high_watermark();
         let copied = self.dirs.copy_some(moving, MOVED_AT_ONCE, now)?;
-        // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the replacement can then only destroy what was
-        // written since. A small copy replaces the log immediately, because more records could arrive during a flush than the copy can catch up with.
+        // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the
+        // replacement can then only destroy what was written since. A small copy replaces the log immediately, because
+        // more records could arrive during a flush than the copy can catch up with.
         let was_flushed = copy.recovery_point() > copy.log_start() || copy.recovery_point() == copy.end_offset();
         if copy.size() > FLUSHED_FIRST && copy.end_offset() >= committed && !was_flushed {
             copy.flush(copy.end_offset(), now)?;
@@ -448,8 +468,9 @@ impl Hosting {
         };
         let (replica, directory) = ((partition.topic_id, partition.index), moving.copy.dir.id());
         if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
-            // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement, this replica would begin anew in the old
-            // one and could be elected without its records. The other replicas would then truncate theirs.
+            // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement,
+            // this replica would begin anew in the old one and could be elected without its records. The other replicas
+            // would then truncate theirs.
             // From then on the copy takes the place of a lost log, so it must survive a power failure.
             copy.flush(copy.end_offset(), now)?;
             self.report_dir(replica, directory);
@@ -503,6 +524,7 @@ struct Maker {
 }
 
 impl Maker {
+    /// Opens or creates the log, and gives the partition its role. Returns `None` if the partition is offline.
     fn make(&self, plan: &Plan) -> Option<Arc<Partition>> {
         let name = (plan.topic.as_str(), plan.index);
         let settings = plan.settings.clone();
@@ -513,8 +535,8 @@ impl Maker {
             Ok(log) => log,
             Err(rejection) => {
                 error!("{}-{} is offline: {}", name.0, name.1, rejection.message);
-                // Reported as lost, so that the controller does not elect this replica while others have all records. If the whole log dir is offline, the
-                // controller learns that separately.
+                // Reported as lost, so that the controller does not elect this replica while others have all records.
+                // If the whole log dir is offline, the controller learns that separately.
                 if self.dirs.is_broken(name.0, name.1) && plan.choice != Choice::Dir(directory::LOST) {
                     self.placements.place((plan.topic_id, plan.index), directory::LOST);
                 }

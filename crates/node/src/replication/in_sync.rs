@@ -1,4 +1,7 @@
 //! Uses the progress of followers on the leader: commits records, and proposes ISR changes to the controller.
+//!
+//! `leader.rs` has the rules. This file applies them to a `Partition`: it takes the locks, moves the log's high
+//! watermark, and wakes the requests that wait.
 
 use crate::replication::leader::{FollowerFetch, IsrProposal, Leader, Terms};
 use crate::replication::partition::{Appended, Held, Partition};
@@ -7,7 +10,8 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, LogSettings};
 
-/// The end of an append that is not committed yet. It includes the leader epoch of the last record, because offsets are reused after a truncation.
+/// The end of an append that is not committed yet. It includes the leader epoch of the last record, because offsets are
+/// reused after a truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uncommitted {
     end: Offset,
@@ -15,6 +19,8 @@ pub struct Uncommitted {
 }
 
 impl Uncommitted {
+    /// For a batch that was just appended to `log`. The partition's lock must still be held, so that the epoch is its
+    /// own.
     pub(super) fn new(log: &Log, appended: &Appended) -> Uncommitted {
         Uncommitted {
             end: appended.last_offset + 1,
@@ -26,12 +32,14 @@ impl Uncommitted {
 /// What must be reported after the locks are released.
 #[derive(Default)]
 struct News {
+    /// Whether there is a new ISR proposal for the controller.
     isr_wanted: bool,
     /// Whether the log start offset of a follower has moved forward.
     cut: bool,
 }
 
 impl Partition {
+    /// The current limits for the ISR. They are looked up for each use, so that changed configs take effect at once.
     fn terms(&self, settings: &LogSettings) -> Terms {
         Terms {
             longest_lag_ms: self.brokers.longest_lag_ms(),
@@ -39,6 +47,8 @@ impl Partition {
         }
     }
 
+    /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`. The message is worded as in
+    /// Kafka.
     pub(super) fn check_enough_in_sync(&self, held: &Held) -> Result<(), Rejection> {
         let Some(leader) = &held.leader else { return Ok(()) };
         let checked = leader.lock().check_enough_in_sync(self.terms(&held.log.settings()));
@@ -78,8 +88,8 @@ impl Partition {
         }
     }
 
-    /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so that no replica with fewer records can
-    /// join the ISR in between.
+    /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
+    /// that no replica with fewer records can join the ISR in between.
     pub(super) fn advance(&self, held: &Held, leader: &Leader) -> bool {
         let terms = self.terms(&held.log.settings());
         let committed = leader.committed(terms, &self.brokers.active(), self.brokers.now());
@@ -87,8 +97,8 @@ impl Partition {
         committed.is_some_and(|to| to > before && held.log.advance_high_watermark(to) > before)
     }
 
-    /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks after the locks are released. Fails if this broker is not
-    /// the leader or has no followers.
+    /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks after the locks are
+    /// released. Fails if this broker is not the leader or has no followers.
     fn learn(&self, learn: impl FnOnce(&Held, &mut Leader) -> Result<News, ErrorCode>) -> Result<(), ErrorCode> {
         let held = self.held();
         let leader = held.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -106,8 +116,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a leader epoch, this broker's metadata
-    /// may be outdated.
+    /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a
+    /// leader epoch, this broker's metadata may be outdated.
     pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
         let held = self.held();
         match &held.leader {
@@ -132,8 +142,8 @@ impl Partition {
         }
     }
 
-    /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the read. Both count only in the leader
-    /// epoch `epoch`, because the follower may have truncated its log since.
+    /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the
+    /// read. Both count only in the leader epoch `epoch`, because the follower may have truncated its log since.
     pub(super) fn follower_fetched(
         &self,
         epoch: LeaderEpoch,
@@ -176,15 +186,16 @@ impl Partition {
         Ok(leader.map_or(own, |leader| leader.lock().low_watermark(own, &self.brokers.active())))
     }
 
-    /// Whether ListOffsets may return the latest offset. After an election the high watermark can be far behind, so the offset is unknown until the high
-    /// watermark has reached the start of the new leader epoch.
+    /// Whether ListOffsets may return the latest offset. After an election the high watermark can be far behind, so the
+    /// offset is unknown until the high watermark has reached the start of the new leader epoch.
     pub(super) fn knows_latest(&self) -> bool {
         let held = self.held();
         let leader = held.leader.as_ref();
         leader.is_none_or(|leader| leader.lock().epoch_start() <= held.log.high_watermark())
     }
 
-    /// The follower from which a consumer should fetch (KIP-392), if this broker leads and is not close to the consumer.
+    /// The follower from which a consumer should fetch (KIP-392), if this broker leads and is not close to the
+    /// consumer.
     pub fn preferred_replica(&self, offset: Offset, is_close: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let held = self.held();
         let leader = held.leader.as_ref().filter(|_| !is_close(self.brokers.own))?;

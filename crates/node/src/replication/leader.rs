@@ -1,7 +1,12 @@
 //! The leader's view of its followers: which are in sync, and up to which offset records are committed.
 //!
-//! This file uses no clock, log or socket: it takes requests and responses, and returns offsets and proposals for the controller. The ISR changes only when
-//! the controller confirms it. Until then, records must reach the members of both the old and the new ISR.
+//! This file uses no clock, log or socket: it takes requests and responses, and returns offsets and proposals for the
+//! controller. The ISR changes only when the controller confirms it. Until then, records must reach the members of both
+//! the old and the new ISR.
+//!
+//! The high watermark is the lowest log end offset among those replicas. It does not move while the ISR is smaller than
+//! `min.insync.replicas`. A follower joins the ISR when it has reached the high watermark, and leaves it when it has
+//! not been caught up for `replica.lag.time.max.ms`. Only one proposal is pending at a time.
 
 use ottla_base::clock::Uptime;
 use ottla_base::system::rules::{Rule, holds};
@@ -22,26 +27,32 @@ pub struct Leader {
     epoch: LeaderEpoch,
     /// Log end offset when this leader epoch began.
     epoch_start: Offset,
+    /// The version of the partition's metadata. A proposal names it, so that the controller can refuse an outdated one.
     partition_epoch: i32,
+    /// The ISR as the controller has confirmed it, including this broker.
     isr: Vec<NodeId>,
     /// The ISR that was proposed to the controller, until it answers or newer metadata arrives.
     proposed: Option<Vec<NodeId>>,
+    /// All other replicas, whether they are in sync or not.
     followers: Vec<Follower>,
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
 }
 
+/// What the leader has learned from the fetches of one follower.
 #[derive(Debug)]
 struct Follower {
     id: NodeId,
     /// The follower's log end offset and log start offset; `None` before its first fetch in this leader epoch.
     log: Option<(Offset, Offset)>,
+    /// The broker epoch in the follower's last fetch (KIP-903), or `ANY_EPOCH`.
     broker_epoch: i64,
     /// When the follower last had all records of the leader.
     caught_up: Option<Uptime>,
     last_fetch: Option<LastFetch>,
 }
 
+/// The time of a follower's previous fetch, and the leader's log end offset at that time.
 #[derive(Clone, Copy, Debug)]
 struct LastFetch {
     at: Uptime,
@@ -62,6 +73,7 @@ pub struct FollowerFetch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
     pub leader_epoch: LeaderEpoch,
+    /// The partition epoch on which the proposal is based.
     pub partition_epoch: i32,
     /// Broker ids and broker epochs.
     pub isr: Vec<(NodeId, i64)>,
@@ -91,7 +103,8 @@ impl Leader {
         leader
     }
 
-    /// Applies newer metadata of the same leader epoch. Metadata can also be older than a response of the controller; then it is ignored.
+    /// Applies newer metadata of the same leader epoch. Metadata can also be older than a response of the controller;
+    /// then it is ignored.
     pub fn update(&mut self, known: &metadata::Partition, now: Uptime) {
         if known.partition_epoch < self.partition_epoch {
             return;
@@ -100,7 +113,8 @@ impl Leader {
             self.proposed = None;
         }
         self.partition_epoch = known.partition_epoch;
-        // The controller removes a replica whose log dir has failed. Commits must not wait for it as if it were about to join.
+        // The controller removes a replica whose log dir has failed. Commits must not wait for it as if it were about
+        // to join.
         let has_left = |id: &NodeId| self.isr.contains(id) && !known.isr.contains(id);
         for follower in self.followers.iter_mut().filter(|follower| has_left(&follower.id)) {
             (follower.log, follower.caught_up) = (None, None);
@@ -109,6 +123,7 @@ impl Leader {
         self.set_followers(&known.replicas, now);
     }
 
+    /// Adds and removes followers to match the assignment. Those that stay keep their progress.
     fn set_followers(&mut self, replicas: &[NodeId], now: Uptime) {
         self.followers.retain(|follower| replicas.contains(&follower.id));
         for id in replicas.iter().copied().filter(|id| *id != self.id) {
@@ -126,14 +141,18 @@ impl Leader {
         }
     }
 
+    /// The log end offset when this broker became leader. Until the high watermark has reached it, the leader does not
+    /// know how much was committed before.
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
 
+    /// Whether this broker is one of the other replicas, in sync or not.
     pub fn has_follower(&self, id: NodeId) -> bool {
         self.followers.iter().any(|follower| follower.id == id)
     }
 
+    /// Whether the replica is in the confirmed ISR. A pending proposal does not count.
     pub fn is_in_sync(&self, id: NodeId) -> bool {
         self.isr.contains(&id)
     }
@@ -167,8 +186,8 @@ impl Leader {
         self.own_end = self.own_end.max(end);
     }
 
-    /// Applies the progress of a follower. `leader_end` is the leader's log end offset before the fetch was served. Returns whether the follower's log start
-    /// offset is new or has moved forward.
+    /// Applies the progress of a follower. `leader_end` is the leader's log end offset before the fetch was served.
+    /// Returns whether the follower's log start offset is new or has moved forward.
     pub fn fetched(
         &mut self,
         fetch: &FollowerFetch,
@@ -189,7 +208,8 @@ impl Leader {
         } else if let Some(last) = follower.last_fetch
             && fetch.offset >= last.leader_end
         {
-            // The follower had everything at the time of its last fetch. This counts as caught up, even if new records arrive before every fetch.
+            // The follower had everything at the time of its last fetch. This counts as caught up, even if new records
+            // arrive before every fetch.
             follower.caught_up = follower.caught_up.max(Some(last.at));
         }
         let before = follower.log.replace((fetch.offset, fetch.log_start));
@@ -204,8 +224,9 @@ impl Leader {
         Ok(before.is_none_or(|(_, start)| start < fetch.log_start))
     }
 
-    /// The offset up to which all in-sync replicas have the records; `None` if there are too few in-sync replicas. A follower that is about to join the ISR
-    /// is waited for, too. Otherwise the high watermark would run ahead of it, and it could never join.
+    /// The offset up to which all in-sync replicas have the records; `None` if there are too few in-sync replicas. A
+    /// follower that is about to join the ISR is waited for, too. Otherwise the high watermark would run ahead of it,
+    /// and it could never join.
     pub fn committed(&self, terms: Terms, active: &ActiveBrokers, now: Uptime) -> Option<Offset> {
         if self.isr.len() < self.needed(terms) {
             return None;
@@ -224,11 +245,14 @@ impl Leader {
             .map(|end| end.min(self.own_end))
     }
 
+    /// Whether the replica is in the confirmed or in the proposed ISR. The controller may have accepted the proposal
+    /// already, so either could be the one from which it elects.
     fn is_in_maximal_isr(&self, id: NodeId) -> bool {
         self.isr.contains(&id) || self.proposed.as_ref().is_some_and(|isr| isr.contains(&id))
     }
 
-    /// Of the in-sync replicas that have a record at this offset and that `is_wanted` accepts, the one with the most records.
+    /// Of the in-sync replicas that have a record at this offset and that `is_wanted` accepts, the one with the most
+    /// records.
     pub fn most_caught_up(&self, offset: Offset, is_wanted: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let has_it = |follower: &&Follower| {
             let holds = follower.log.is_some_and(|(end, start)| (start..=end).contains(&offset));
@@ -245,16 +269,20 @@ impl Leader {
             .followers
             .iter()
             .filter(|follower| active.contains_key(&follower.id));
+        // A follower that has not fetched yet counts as -1, so the caller waits for it.
         let starts = alive.map(|follower| follower.log.map_or(-1, |(_, start)| start));
         starts.min().map_or(own_start, |lowest| lowest.min(own_start))
     }
 
     /// Proposes to add the follower that has just fetched to the ISR, if it has all committed records. Returns whether
-    /// there is a new proposal. Earlier fetches of other followers prove nothing, because their disks may have failed since.
+    /// there is a new proposal. Earlier fetches of other followers prove nothing, because their disks may have failed
+    /// since.
     pub fn expand(&mut self, id: NodeId, high_watermark: Offset, active: &ActiveBrokers) -> bool {
         if self.proposed.is_some() || self.isr.contains(&id) {
             return false;
         }
+        // The high watermark of a new leader may be behind. Records up to the start of its epoch may be committed all
+        // the same.
         let has_all = |end| end >= high_watermark && end >= self.epoch_start;
         let follower = self.followers.iter().find(|follower| follower.id == id);
         let joins = follower.is_some_and(|follower| follower.end().is_some_and(has_all) && follower.may_join(active));
@@ -271,8 +299,9 @@ impl Leader {
             .any(|follower| follower.id == id && follower.log.is_none())
     }
 
-    /// Proposes to remove a follower that has lost records: it is in the ISR, but its first fetch of the epoch asks for committed records. So it is not
-    /// elected before it has copied them again. Only the first fetch proves this, because a later one may be delayed and show an old offset.
+    /// Proposes to remove a follower that has lost records: it is in the ISR, but its first fetch of the epoch asks for
+    /// committed records. So it is not elected before it has copied them again. Only the first fetch proves this,
+    /// because a later one may be delayed and show an old offset.
     pub fn expel(&mut self, fetch: &FollowerFetch, high_watermark: Offset) -> bool {
         let has_lost = fetch.offset < high_watermark && self.isr.contains(&fetch.id);
         if !has_lost || self.proposed.is_some() {
@@ -282,7 +311,8 @@ impl Leader {
         true
     }
 
-    /// Proposes to remove followers from the ISR that were not caught up for too long. They count as in sync until the controller agrees.
+    /// Proposes to remove followers from the ISR that were not caught up for too long. They count as in sync until the
+    /// controller agrees.
     pub fn shrink(&mut self, terms: Terms, now: Uptime) -> bool {
         if self.proposed.is_some() {
             return false;
@@ -312,6 +342,7 @@ impl Leader {
         })
     }
 
+    /// Whether `asked` is still the pending proposal, so that the controller's response to it applies.
     fn is_answer_to(&self, asked: &IsrProposal) -> bool {
         let proposed = self.proposed.as_ref();
         asked.leader_epoch == self.epoch
@@ -328,13 +359,14 @@ impl Leader {
         }
     }
 
-    /// The controller has refused a proposal, or did not answer. Returns whether to ask again. If this leader's state is outdated, the proposal stays until
-    /// newer metadata shows whether it was accepted.
+    /// The controller has refused a proposal, or did not answer. Returns whether to ask again. If this leader's state
+    /// is outdated, the proposal stays until newer metadata shows whether it was accepted.
     pub fn refused(&mut self, asked: &IsrProposal, why: ErrorCode) -> bool {
         if !self.is_answer_to(asked) {
             return false;
         }
         match why {
+            // The controller has certainly not changed the ISR, so the leader is free to make another proposal.
             ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => {
                 self.proposed = None;
                 false
@@ -358,10 +390,12 @@ pub struct NotEnough {
 }
 
 impl Follower {
+    /// The follower's log end offset; `None` before its first fetch in this leader epoch.
     fn end(&self) -> Option<Offset> {
         self.log.map(|(end, _)| end)
     }
 
+    /// Whether the follower has all records now, or had them within `replica.lag.time.max.ms`.
     fn is_caught_up(&self, leader_end: Offset, terms: Terms, now: Uptime) -> bool {
         self.end() == Some(leader_end) || self.caught_up.is_some_and(|at| now.0 - at.0 <= terms.longest_lag_ms)
     }

@@ -1,4 +1,11 @@
 //! One partition on this broker: its log, its role, its followers, and the requests that wait for it.
+//!
+//! A `Partition` is in one of three states. A leader with other replicas has a `Leader`, and commits records once the
+//! ISR has them (`in_sync.rs`). A leader that is the only replica commits them at once. A follower gets its records
+//! from a fetcher (`following.rs`).
+//!
+//! Appends hold the partition's lock for reading, and a change of the role or of the log takes it for writing. So a
+//! batch is always written in the leader epoch in which it was admitted.
 
 use crate::replication::brokers::Brokers;
 use crate::replication::in_sync::Uncommitted;
@@ -27,6 +34,7 @@ pub struct Partition {
     pub topic: CompactString,
     pub topic_id: Uuid,
     pub index: PartitionId,
+    /// The counters for metrics, shared by all partitions of the topic on this broker.
     pub traffic: Arc<Traffic>,
     pub(super) brokers: Arc<Brokers>,
     pub(super) held: RwLock<Held>,
@@ -62,23 +70,28 @@ pub struct Role {
 /// Up to which offset a reader may see records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Upto {
+    /// Everything, also records that are not committed. For followers.
     LogEnd,
+    /// Committed records. For consumers with `read_uncommitted`.
     HighWatermark,
+    /// Committed records before the first open transaction. For consumers with `read_committed`.
     LastStableOffset,
 }
 
 /// What a fetch request wants of one partition.
 pub struct Reading {
     pub wanted: FetchPartition,
+    /// Size limit for the records of this partition, after what earlier partitions have used of the response.
     pub max_bytes: u32,
     /// Returns the first batch whole, even if it is larger than `max_bytes`.
     pub at_least_one: bool,
     pub upto: Upto,
     /// Whether a follower may serve the request, too. Only newer consumers support that (KIP-392).
     pub any_replica: bool,
+    /// `None` if the reader is a consumer.
     pub follower: Option<Follower>,
-    /// `true` at the first attempt to serve the request, `false` when it is repeated after a wait. Only the first one counts in the metrics and as progress
-    /// of the follower.
+    /// `true` at the first attempt to serve the request, `false` when it is repeated after a wait. Only the first one
+    /// counts in the metrics and as progress of the follower.
     pub reports: bool,
 }
 
@@ -93,11 +106,13 @@ pub struct Follower {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub offset: Offset,
+    /// `NO_TIMESTAMP` unless the offset was searched by time.
     pub timestamp: Timestamp,
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Partition {
+    /// The partition neither leads nor follows until the first call of `follow_metadata`.
     pub fn new(
         topic: CompactString,
         topic_id: Uuid,
@@ -130,6 +145,7 @@ impl Partition {
         }
     }
 
+    /// The current log. A move to another log dir replaces it, so callers should not keep it for long.
     pub fn log(&self) -> Arc<Log> {
         self.held().log.clone()
     }
@@ -152,11 +168,13 @@ impl Partition {
         self.held().log.log_start()
     }
 
+    /// The role at this moment. It may change right after the call, so appends check it again under the lock.
     pub fn role(&self) -> Role {
         self.held().role
     }
 
-    /// Applies the metadata of this partition. If the role changes, all waiting requests are woken, because their clients may have to ask another broker.
+    /// Applies the metadata of this partition. If the role changes, all waiting requests are woken, because their
+    /// clients may have to ask another broker.
     pub fn follow_metadata(&self, known: &metadata::Partition) {
         let role = Role {
             leads: known.leader == self.brokers.own,
@@ -165,6 +183,7 @@ impl Partition {
         let mut held = self.held.write();
         let (is_new, now) = (role != held.role, self.brokers.now());
         if role.leads && held.role.leader_epoch < role.leader_epoch {
+            // The new epoch begins at the current end of the log. Followers use that offset to find where they diverge.
             held.log.lead(self.brokers.date());
             held.log.assign_epoch_start(role.leader_epoch);
         }
@@ -179,7 +198,8 @@ impl Partition {
                 Some(leader)
             }
             _ => {
-                // This broker has led the partition as its only replica, so only records that wait for a flush are not committed yet.
+                // This broker has led the partition as its only replica, so only records that wait for a flush are not
+                // committed yet.
                 let begins = if is_new {
                     held.log.end_offset()
                 } else {
@@ -238,6 +258,7 @@ impl Partition {
         self.held().log.set_settings(settings);
     }
 
+    /// Locks the role and the log for reading. They cannot change while the guard lives.
     pub(super) fn held(&self) -> RwLockReadGuard<'_, Held> {
         self.held.read()
     }
@@ -258,8 +279,8 @@ impl Partition {
         Ok(Attempt::Done((appended, self.appended(held, &appended))))
     }
 
-    /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than `most`. No lock is held meanwhile, so the
-    /// leader may change.
+    /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
+    /// `most`. No lock is held meanwhile, so the leader may change.
     pub fn validate_within(&self, most: u64, records: &Bytes, now: Timestamp) -> Option<Result<Accepted, Rejection>> {
         let log = self.held().log.clone();
         log.validate_within(most, records, now)
@@ -298,7 +319,8 @@ impl Partition {
         Ok((held, how))
     }
 
-    /// Appends records of this broker itself, such as transaction markers. Fails if it no longer leads in the epoch that `how` names.
+    /// Appends records of this broker itself, such as transaction markers. Fails if it no longer leads in the epoch
+    /// that `how` names.
     pub fn append_own(&self, records: &Bytes, how: &How, now: Timestamp) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
         if !held.role.leads || held.role.leader_epoch != how.leader_epoch {
@@ -316,7 +338,8 @@ impl Partition {
         Ok(uncommitted)
     }
 
-    /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to wait for.
+    /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to
+    /// wait for.
     fn appended(&self, held: RwLockReadGuard<'_, Held>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
         let committed = !appended.flush_due && self.commit(&held, appended.last_offset + 1);
@@ -347,6 +370,9 @@ impl Partition {
         Ok(())
     }
 
+    /// Reads one partition for a fetch, without waiting. The records are ranges of files, which are read only when the
+    /// response is sent. The fetch of a follower also reports its progress, which may move the high watermark or add it
+    /// to the ISR.
     pub fn read(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
         let read = self.read_log(reading);
         if reading.follower.is_none() {
@@ -356,6 +382,8 @@ impl Partition {
         read
     }
 
+    /// Checks the epoch and the role, then divergence, and reads. A diverging reader gets no records and reports no
+    /// progress.
     fn read_log(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
         let wanted = &reading.wanted;
         let role = self.check_epoch(wanted.current_leader_epoch)?;
@@ -366,6 +394,7 @@ impl Partition {
             self.check_follower(follower.id, wanted.current_leader_epoch)?;
         }
         let log = self.log();
+        // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
         let mut answer = offsets_of(&log);
         if let Some(diverging) = divergence(&log, wanted)? {
@@ -375,6 +404,8 @@ impl Partition {
         let upto = offset_upto(&log, reading.upto);
         let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto)?;
         if reading.upto == Upto::LastStableOffset {
+            // A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop
+            // them.
             let aborted = log.aborted_in(&slice, wanted.offset);
             let aborted = aborted.map_err(|_| ErrorCode::KafkaStorageError)?;
             let told = aborted.into_iter().map(|transaction| AbortedTransaction {
@@ -409,6 +440,8 @@ impl Partition {
         role.leads.then_some(role).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
+    /// Compares the leader epoch in a request with this broker's (KIP-320). An older one means that the client's
+    /// metadata is outdated, a newer one that this broker's is. -1 means that the client names none.
     fn check_epoch(&self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
         let role = self.role();
         match named {
@@ -436,10 +469,12 @@ impl Partition {
         }
     }
 
+    /// The first offset that a reader with this limit may not see.
     pub fn upto(&self, upto: Upto) -> Offset {
         offset_upto(&self.log(), upto)
     }
 
+    /// The log start offset, for ListOffsets.
     pub fn earliest(&self) -> Position {
         let log = self.log();
         let offset = log.log_start();
@@ -450,6 +485,8 @@ impl Partition {
         }
     }
 
+    /// The latest offset, for ListOffsets. Just after an election it could be lower than one that the previous leader
+    /// has returned, so consumers get OFFSET_NOT_AVAILABLE until that is over (KIP-207).
     pub fn latest(&self, upto: Upto) -> Result<Position, ErrorCode> {
         if upto != Upto::LogEnd && !self.knows_latest() {
             return Err(ErrorCode::OffsetNotAvailable);

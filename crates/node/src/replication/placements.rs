@@ -1,7 +1,10 @@
 //! Log dirs of this broker's replicas that must still be reported to the controller (KIP-858).
 //!
-//! If a replica lacks records, its log dir is reported as `directory::LOST`. Then the controller elects another replica, and this one can copy what it lacks.
-//! The real log dir is reported once the replica is in sync again, or if no other replica could lead.
+//! If a replica lacks records, its log dir is reported as `directory::LOST`. Then the controller elects another
+//! replica, and this one can copy what it lacks. The real log dir is reported once the replica is in sync again, or if
+//! no other replica could lead.
+//!
+//! This file only keeps the list. `hosting.rs` fills it, and `chores/placing.rs` sends it as AssignReplicasToDirs.
 
 use ottla_base::locks::Mutex;
 use ottla_base::types::{NodeId, PartitionId, Uuid};
@@ -20,6 +23,7 @@ pub struct Placements {
 struct State {
     /// Log dirs that were not reported yet.
     untold: BTreeMap<Replica, Uuid>,
+    /// The replicas that lost records before this start, until they are complete again.
     lacking: BTreeMap<Replica, Lacking>,
 }
 
@@ -28,6 +32,7 @@ struct State {
 struct Lacking {
     /// Whether the controller cannot elect it at the moment. If it joins the ISR after that, it has copied everything.
     is_out: bool,
+    /// Whether its log dir is reported as `LOST`. Then `place` must not replace that with the real one.
     is_reported: bool,
 }
 
@@ -42,6 +47,7 @@ pub struct Placed {
 /// The log of a replica that lacks records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnLog {
+    /// The id of the log dir that holds the log, or that it is about to move to.
     pub directory: Option<Uuid>,
     /// Whether records are still missing or damaged in it.
     pub is_doubtful: bool,
@@ -63,6 +69,7 @@ impl Placements {
         self.state.lock().lacking.extend(replicas);
     }
 
+    /// Whether the replica lacked records at the start and has not copied them yet.
     pub fn lacks(&self, replica: &Replica) -> bool {
         self.state.lock().lacking.contains_key(replica)
     }
@@ -97,12 +104,14 @@ impl Placements {
         let leads = known.leader == self.node_id;
         let has_copied = loss.is_out && known.isr.contains(&self.node_id);
         let is_whole = (leads || has_copied) && own.is_some_and(|log| !log.is_doubtful);
-        // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may have more.
+        // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
+        // have more.
         let is_cut = own.is_none_or(|log| !log.is_doubtful);
         let may_have_more = |rival: NodeId| is_registered(rival) && (is_cut || !known.is_lost(rival));
         // An empty log is worse than any other, even one that is not in sync. As a leader it would make them all empty.
         let has_records = |other: &NodeId| *other != self.node_id && is_registered(*other) && !known.is_lost(*other);
         let is_worst = own.is_none_or(|log| log.is_empty) && known.replicas.iter().any(has_records);
+        // The replica counts as lost as long as another one would make a better leader.
         let is_lost = !is_whole && !leads && (is_worst || known.rivals(self.node_id).any(may_have_more));
         let is_last_leader = known.isr.is_empty() && known.last_known_leaders.contains(&self.node_id);
         let may_be_elected = known.may_be_elected(self.node_id);
@@ -113,6 +122,8 @@ impl Placements {
         if is_whole {
             lacking.remove(&replica);
         }
+        // A lost replica is reported only if that is needed to prevent its election. Any other replica is reported if
+        // the controller has the wrong log dir on record.
         let to_tell = if is_lost {
             must_be_kept_out.then_some(directory::LOST)
         } else {
@@ -135,6 +146,7 @@ impl Placements {
         gone
     }
 
+    /// The reports that are still due. They stay due until the caller passes them to `told`.
     pub fn untold(&self) -> Vec<Placed> {
         let state = self.state.lock();
         let untold = state.untold.iter().map(|((topic_id, partition), directory)| Placed {
@@ -145,6 +157,7 @@ impl Placements {
         untold.collect()
     }
 
+    /// Whether no report is due.
     pub fn is_all_told(&self) -> bool {
         self.state.lock().untold.is_empty()
     }

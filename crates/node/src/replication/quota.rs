@@ -18,6 +18,7 @@ impl Default for Limit {
     fn default() -> Limit {
         Limit {
             bytes_per_second: i64::MAX,
+            // Kafka's defaults for `replication.quota.window.num` and `replication.quota.window.size.seconds`.
             windows: 11,
             window_seconds: 1,
         }
@@ -49,9 +50,11 @@ pub struct Quota {
     windows: VecDeque<Window>,
 }
 
+/// The bytes of one time window. A window begins with its first bytes, not at a fixed time.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     began: Uptime,
+    /// The window is forgotten once this is older than all configured windows together.
     last_copied: Uptime,
     bytes: u64,
 }

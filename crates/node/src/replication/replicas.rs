@@ -1,7 +1,7 @@
 //! All partitions on this broker, by topic id and partition number.
 //!
-//! A new partition accepts writes immediately. Its folder and files are created at the first use, or in the background shortly after, so that creating a
-//! topic with a thousand partitions does not wait for a thousand folders.
+//! A new partition accepts writes immediately. Its folder and files are created at the first use, or in the background
+//! shortly after, so that creating a topic with a thousand partitions does not wait for a thousand folders.
 
 use crate::replication::partition::Partition;
 use compact_str::CompactString;
@@ -21,6 +21,7 @@ pub struct Plan {
     pub topic: CompactString,
     pub topic_id: Uuid,
     pub index: PartitionId,
+    /// How the log dir for the new log is chosen.
     pub choice: Choice,
     pub settings: Arc<LogSettings>,
     /// Metadata of the partition.
@@ -30,18 +31,22 @@ pub struct Plan {
 /// Creates the log of a plan. `None` if that fails; the error was logged.
 pub type Make = Box<dyn Fn(&Plan) -> Option<Arc<Partition>> + Send + Sync>;
 
+/// The state of one replica on this broker.
 #[derive(Clone)]
 enum Held {
+    /// The log is open.
     Here(Arc<Partition>),
+    /// The log will be created at its first use, or by `make_planned`.
     Planned(Arc<Planned>),
     /// The log or its log dir has failed.
     Offline,
 }
 
+/// A plan, shared by the threads that want its log.
 struct Planned {
     plan: Plan,
-    /// Held while the log is created or the plan is changed, so that each log is created only once, with the latest metadata. Only requests for this
-    /// partition wait for the disk.
+    /// Held while the log is created or the plan is changed, so that each log is created only once, with the latest
+    /// metadata. Only requests for this partition wait for the disk.
     making: Mutex<()>,
 }
 
@@ -78,6 +83,7 @@ impl Replicas {
         }
     }
 
+    /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
     fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
         match self.held().get(&key) {
             None => return Ok(None),
@@ -109,6 +115,7 @@ impl Replicas {
             };
             let planned = planned.clone();
             let _making = planned.making.lock();
+            // While this thread waited for the lock, another one may have created the log or replaced the plan.
             let is_meant = matches!(self.held().get(&key), Some(Held::Planned(now)) if Arc::ptr_eq(now, &planned));
             if is_meant {
                 return act(found);
@@ -133,13 +140,15 @@ impl Replicas {
         })
     }
 
+    /// Adds a partition without creating its log, or replaces its plan. This does not touch the disk.
     pub fn plan(&self, plan: Plan) {
         let key = (plan.topic_id, plan.index);
         let making = Mutex::default();
         self.put(key, Held::Planned(Arc::new(Planned { plan, making })));
     }
 
-    /// Marks a partition whose log dir has failed. Clients then get a storage error instead of being sent to another broker.
+    /// Marks a partition whose log dir has failed. Clients then get a storage error instead of being sent to another
+    /// broker.
     pub fn take_offline(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
         let partition = here(self.put((topic_id, index), Held::Offline));
         self.failures.fetch_add(1, Ordering::Release);
@@ -151,6 +160,8 @@ impl Replicas {
         self.failures.load(Ordering::Acquire)
     }
 
+    /// Forgets a partition, and returns it if its log was open. If the log is being created, this waits for that, so
+    /// that the caller can delete the files afterwards.
     pub fn remove(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
         let key = (topic_id, index);
         here(self.settled(key, |_| self.held_mut().remove(&key)))
@@ -189,6 +200,7 @@ impl Replicas {
         }
     }
 
+    /// Sets the entry of a partition, and returns the previous one.
     fn put(&self, key: Key, held: Held) -> Option<Held> {
         self.held_mut().insert(key, held)
     }

@@ -1,9 +1,12 @@
 //! Incremental fetch sessions (KIP-227): a client names its partitions once, and later only the changes.
 //!
-//! Pure: the caller passes the time and a random session id. The cache is limited. When it is full, a new session replaces one that was unused for long or
-//! that has fewer partitions, as in Kafka.
+//! Pure: the caller passes the time and a random session id. The cache is limited. When it is full, a new session
+//! replaces one that was unused for long or that has fewer partitions, as in Kafka.
 //!
-//! While a fetch is being answered, it owns the partitions of its session. So a single lock for the cache is enough, and it is held only briefly.
+//! While a fetch is being answered, it owns the partitions of its session. So a single lock for the cache is enough,
+//! and it is held only briefly.
+//!
+//! The handler calls `Sessions::open` to learn which partitions to read, and `Sessions::close` with the results.
 
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
@@ -12,6 +15,7 @@ use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::fetch_response::PartitionData;
 use std::collections::{BTreeMap, HashMap};
 
+/// The session id of a fetch without a session. In a response it means that the broker has created none.
 pub const NO_SESSION: i32 = 0;
 /// Epoch of a request that starts a new session.
 const FIRST_EPOCH: i32 = 0;
@@ -29,10 +33,14 @@ pub struct Key {
 /// What a fetch request wants of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPartition {
+    /// The first offset that the client wants.
     pub offset: i64,
+    /// The follower's own log start offset. Consumers send -1.
     pub log_start_offset: i64,
     pub max_bytes: i32,
+    /// The leader epoch in the client's metadata; -1 if it names none.
     pub current_leader_epoch: i32,
+    /// The leader epoch of the last batch that the client has, to detect divergence; -1 if it names none.
     pub last_fetched_epoch: i32,
 }
 
@@ -58,17 +66,21 @@ impl Cached {
     }
 }
 
-/// The partitions of a session, in the order in which they are served. A partition that returned records moves to the end.
+/// The partitions of a session, in the order in which they are served. A partition that returned records moves to the
+/// end. So all partitions get their turn, even if each response has room for only a few.
 #[derive(Default)]
 pub struct Partitions {
     order: BTreeMap<u64, (Key, Cached)>,
+    /// The key in `order` for each partition.
     places: HashMap<Key, u64>,
+    /// The key in `order` for the next partition that goes to the end.
     next: u64,
     /// Memory that the partitions use.
     bytes: usize,
 }
 
 impl Partitions {
+    /// Adds a partition at the end of the order. It must not be in the session yet.
     fn push(&mut self, key: Key, cached: Cached) {
         self.bytes += key.bytes();
         self.places.insert(key.clone(), self.next);
@@ -94,6 +106,7 @@ impl Partitions {
             None => {
                 let cached = Cached {
                     wanted,
+                    // No log has these offsets, so the next response includes the partition.
                     high_watermark: -1,
                     log_start_offset: -1,
                 };
@@ -129,18 +142,22 @@ impl Key {
     }
 }
 
+/// An entry of the cache.
 struct Session {
-    /// Principal and client id. Only this client can use or close the session.
+    /// The name of the client's principal. Only clients with this name can use or close the session.
     owner: CompactString,
     /// `None` while a fetch is being answered.
     partitions: Option<Partitions>,
     /// Number of partitions and their memory, as of the last response.
     size: usize,
     bytes: usize,
+    /// Whether the session began with Fetch v13 or later. A client may not switch between ids and names within it.
     uses_topic_ids: bool,
+    /// Whether the session belongs to a follower.
     privileged: bool,
     created: Uptime,
     used: Uptime,
+    /// The epoch that the next request must name. It reveals requests that were lost or repeated.
     epoch: i32,
 }
 
@@ -160,6 +177,7 @@ pub enum Fetch {
 }
 
 impl Fetch {
+    /// The partitions to read, in the order in which they may use up the size limit of the response.
     pub fn partitions(&self) -> &[(Key, FetchPartition)] {
         match self {
             Fetch::Full(partitions) | Fetch::Sessionless(partitions) => partitions,
@@ -170,12 +188,14 @@ impl Fetch {
 
 /// The part of a fetch request that concerns its session.
 pub struct Opening {
-    /// Principal and client id.
+    /// The name of the client's principal.
     pub owner: CompactString,
     pub session_id: i32,
     pub session_epoch: i32,
     pub uses_topic_ids: bool,
+    /// The partitions that the request names. Within a session these are only the new and the changed ones.
     pub partitions: Vec<(Key, FetchPartition)>,
+    /// The partitions that the client removes from its session.
     pub forgotten: Vec<Key>,
 }
 
@@ -190,6 +210,7 @@ pub struct Sessions {
     stale_after_ms: i64,
 }
 
+/// The sessions by id, and the memory that they use together.
 #[derive(Default)]
 struct Cache {
     held: HashMap<i32, Session>,
@@ -203,6 +224,7 @@ impl Cache {
         Some(removed)
     }
 
+    /// Closes a session at the request of a client. The session of another client is left alone.
     fn end(&mut self, id: i32, owner: &str) {
         if self.held.get(&id).is_some_and(|session| session.owner == owner) {
             self.remove(id);
@@ -216,6 +238,7 @@ impl Cache {
 }
 
 impl Sessions {
+    /// `most` is the maximum number of sessions, `max.incremental.fetch.session.cache.slots`.
     pub fn new(most: usize, stale_after_ms: i64) -> Sessions {
         Sessions {
             cache: Mutex::default(),
@@ -224,6 +247,8 @@ impl Sessions {
         }
     }
 
+    /// Begins a fetch: applies the request to its session, and returns all partitions that must be read. The caller has
+    /// to end the fetch with `close` or `keep`, or the session cannot be used again.
     pub fn open(&self, now: Uptime, opening: Opening) -> Result<Fetch, ErrorCode> {
         let (id, epoch) = (opening.session_id, opening.session_epoch);
         if epoch == FIRST_EPOCH || epoch == FINAL_EPOCH {
@@ -242,6 +267,7 @@ impl Sessions {
         for key in &opening.forgotten {
             session.remove(key);
         }
+        // The client has removed all partitions, which ends the session.
         if session.order.is_empty() {
             self.cache.lock().remove(id);
             return Ok(Fetch::Sessionless(opening.partitions));
@@ -275,7 +301,8 @@ impl Sessions {
         Ok((partitions, session.epoch))
     }
 
-    /// Ends a fetch: removes unchanged partitions from the response, and stores what the client will know after it. Returns the session id.
+    /// Ends a fetch: removes unchanged partitions from the response, and stores what the client will know after it.
+    /// Returns the session id.
     pub fn close(
         &self,
         now: Uptime,
@@ -333,13 +360,15 @@ impl Sessions {
         session.size = partitions.order.len();
         session.bytes = partitions.bytes;
         session.partitions = Some(partitions);
-        // A session that has become too large is dropped. The client's next fetch fails with an unknown session id, and it starts a new session.
+        // A session that has become too large is dropped. The client's next fetch fails with an unknown session id, and
+        // it starts a new session.
         if cache.bytes + session.bytes <= MOST_BYTES {
             cache.insert(id, session);
         }
         true
     }
 
+    /// Stores a new session after a full fetch. Returns its id, or `NO_SESSION` if the cache has no room for it.
     fn create(
         &self,
         now: Uptime,
@@ -392,6 +421,8 @@ impl Sessions {
         if now - held.used > self.stale_after_ms {
             return cache.remove(*oldest).is_some();
         }
+        // Young sessions are safe, except from followers. Of the other sessions the smallest consumer's goes first, and
+        // only for a session that is worth at least as much.
         let evictable = cache
             .held
             .iter()
@@ -416,6 +447,7 @@ pub struct NewSession {
     pub privileged: bool,
 }
 
+/// After `i32::MAX` comes 1, because 0 and -1 have special meanings.
 fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }

@@ -1,4 +1,6 @@
 //! Translates a topic's configuration into settings for its logs.
+//!
+//! A log knows nothing of Kafka's config names. It gets these plain values, and new ones whenever a config changes.
 
 use ottla_base::config::topic::{Compression, TimestampType};
 use ottla_base::config::{BrokerConfig, TopicConfig};
@@ -7,6 +9,8 @@ use ottla_base::record::compress::Codec;
 use ottla_base::record::validate::BatchRules;
 use ottla_disk::log::LogSettings;
 
+/// Most values come from the topic, whose configuration already includes the broker's defaults. `broker` has those that
+/// a topic cannot set.
 pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
     LogSettings {
         batches: batch_rules(topic),
@@ -31,6 +35,7 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
     }
 }
 
+/// The settings by which the leader validates the batches of producers.
 fn batch_rules(topic: &TopicConfig) -> BatchRules {
     BatchRules {
         max_message_bytes: unsigned(topic.max_message_bytes),
@@ -42,6 +47,7 @@ fn batch_rules(topic: &TopicConfig) -> BatchRules {
     }
 }
 
+/// The compression in which batches are stored; `None` to keep what the producer has chosen.
 fn target(compression: Compression) -> Option<compress::Compression> {
     let (codec, level) = match compression {
         Compression::Producer => return None,

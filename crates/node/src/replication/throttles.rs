@@ -1,6 +1,11 @@
 //! Replication throttles (KIP-73): limit the rate at which replicas are copied, for example during a reassignment.
 //!
-//! Leader and follower each apply their own limit. In-sync replicas are never throttled, because they would fall out of sync.
+//! Leader and follower each apply their own limit. In-sync replicas are never throttled, because they would fall out of
+//! sync.
+//!
+//! A topic lists its throttled replicas in `leader.replication.throttled.replicas` and
+//! `follower.replication.throttled.replicas`. The broker sets the rates, which all listed replicas share. At the limit,
+//! a leader answers without records, and a follower leaves the partition out of its fetches.
 
 use crate::replication::quota::{Limit, Quota};
 use arc_swap::ArcSwap;
@@ -24,7 +29,8 @@ pub struct Throttles {
 /// Replicas that share a rate limit.
 #[derive(Default)]
 pub struct Throttle {
-    /// Throttled replicas by topic; usually empty. This is read without a lock, because every fetch of a follower checks it for each partition.
+    /// Throttled replicas by topic; usually empty. This is read without a lock, because every fetch of a follower
+    /// checks it for each partition.
     replicas: ArcSwap<HashMap<Uuid, Replicas>>,
     quota: Mutex<Quota>,
 }
@@ -37,7 +43,8 @@ enum Replicas {
 }
 
 impl Replicas {
-    /// Parses a list in Kafka's format, `*` or `partition:broker,...`. Returns the replicas on this broker, `None` if there are none.
+    /// Parses a list in Kafka's format, `*` or `partition:broker,...`. Returns the replicas on this broker, `None` if
+    /// there are none.
     fn on(own: NodeId, list: &str) -> Option<Replicas> {
         if list.trim() == "*" {
             return Some(Replicas::All);
@@ -52,6 +59,7 @@ impl Replicas {
 }
 
 impl Throttle {
+    /// Whether the topic's list of throttled replicas names the replica on this broker.
     pub fn concerns(&self, topic_id: Uuid, partition: PartitionId) -> bool {
         match self.replicas.load().get(&topic_id) {
             None => false,

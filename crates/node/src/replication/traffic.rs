@@ -13,8 +13,10 @@ pub struct Traffic {
     pub messages_in: Count,
     /// Bytes sent to consumers. Followers are not counted.
     pub bytes_out: Count,
+    /// Produce requests, counted once for each partition that they name.
     pub produced: Count,
     pub failed_to_produce: Count,
+    /// Fetches of consumers, counted once for each partition that they read.
     pub fetched: Count,
     pub failed_to_fetch: Count,
 }
@@ -39,6 +41,7 @@ impl Count {
 pub struct Topics(Mutex<BTreeMap<CompactString, Arc<Traffic>>>);
 
 impl Topics {
+    /// The counters of a topic. They start at zero if it has none yet.
     pub fn of(&self, topic: &str) -> Arc<Traffic> {
         let mut topics = self.0.lock();
         match topics.get(topic) {
@@ -50,6 +53,7 @@ impl Topics {
     /// Counters of all topics that still have partitions on this broker.
     pub fn all(&self) -> Vec<(CompactString, Arc<Traffic>)> {
         let mut topics = self.0.lock();
+        // Each partition holds a reference, so a count of 1 means that none is left.
         topics.retain(|_, traffic| Arc::strong_count(traffic) > 1);
         let topics = topics.iter();
         topics

@@ -1,4 +1,7 @@
 //! Begins and ends transactions in a partition that this broker leads.
+//!
+//! A transaction begins in a partition with its first batch, which needs a `Proof` that the coordinator was asked. It
+//! ends with a marker: a control batch that says whether it was committed or aborted.
 
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
@@ -15,7 +18,9 @@ pub struct Ending {
     pub producer_id: ProducerId,
     /// From transaction version 2 on, this is the increased epoch that the producer uses next.
     pub producer_epoch: ProducerEpoch,
+    /// Lets the partition refuse a late marker from a coordinator that has been replaced.
     pub coordinator_epoch: i32,
+    /// `false` aborts the transaction.
     pub commit: bool,
     pub transaction_version: i16,
     /// Only for the end of a hanging transaction.
@@ -23,8 +28,8 @@ pub struct Ending {
 }
 
 impl Partition {
-    /// Starts a verification before the transaction coordinator is asked whether the transaction may begin in this partition. Returns the proof that the
-    /// first batch must present; `None` if the transaction is already open.
+    /// Starts a verification before the transaction coordinator is asked whether the transaction may begin in this
+    /// partition. Returns the proof that the first batch must present; `None` if the transaction is already open.
     pub fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, ErrorCode> {
         let held = self.held();
         if !held.role.leads {

@@ -1,4 +1,7 @@
 //! Requests that wait for new records of a partition. Each waiter is woken at most once, and then checks again.
+//!
+//! This takes the place of Kafka's purgatories. A request has to register before it checks its condition. A wake-up in
+//! between is then remembered and not lost.
 
 use ottla_base::locks::Mutex;
 use ottla_base::locks::atomic::{AtomicUsize, Ordering};
@@ -27,6 +30,7 @@ pub struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
+    /// Resolves at the first `wake` since the registration, even if that came before this call.
     pub async fn woken(&self) {
         self.notify.notified().await;
     }
@@ -39,20 +43,23 @@ impl Drop for Waiting<'_> {
 }
 
 impl Waiters {
+    /// Registers a request that waits for this partition only.
     pub fn wait(&self) -> Waiting<'_> {
         let notify = Arc::new(Notify::new());
         self.add(&notify);
         Waiting { waiters: self, notify }
     }
 
+    /// Registers a request that waits for several partitions with one `Notify`. The caller has to call `leave` when it
+    /// no longer waits.
     pub fn add(&self, waiter: &Arc<Notify>) {
         let mut list = self.list.lock();
         list.waiting.push(Arc::downgrade(waiter));
         self.count.store(list.waiting.len(), Ordering::SeqCst);
     }
 
-    /// Ends one wait. Thousands may end at the same time, so the list is not searched each time. Once half of its entries are dead, all dead ones are removed
-    /// together.
+    /// Ends one wait. Thousands may end at the same time, so the list is not searched each time. Once half of its
+    /// entries are dead, all dead ones are removed together.
     pub fn leave(&self) {
         let mut list = self.list.lock();
         list.gone += 1;
@@ -63,6 +70,7 @@ impl Waiters {
         }
     }
 
+    /// Wakes all registered requests and empties the list. A request that wants to go on waiting has to register again.
     pub fn wake(&self) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;

@@ -118,7 +118,8 @@ async fn the_controller_is_told_of_a_log_that_was_moved_while_the_broker_was_sto
     assert_eq!(broker.placed().await, [], "the controller knows");
 }
 
-/// Applies metadata with this log dir and this ISR. Returns the log dirs that are reported to the controller afterwards.
+/// Applies metadata with this log dir and this ISR. Returns the log dirs that are reported to the controller
+/// afterwards.
 async fn after(broker: &Broker, directory: Uuid, isr: Vec<NodeId>) -> Vec<Uuid> {
     let live = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
     let (image, changes) = cluster_of(&[replicated(0, directory, isr)]);
