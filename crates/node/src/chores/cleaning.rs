@@ -1,6 +1,8 @@
 //! Compaction in the background: `log.cleaner.threads` cleaners work on one log each, and the dirtiest log comes first.
 //!
 //! A changed configuration is applied when a cleaner starts its next log.
+//!
+//! This file only schedules the work and limits its rate. Compaction itself is in `ottla_disk::log::cleaner`.
 
 use crate::chores::housekeeping::tell_failed;
 use crate::chores::throttle::Throttle;
@@ -31,7 +33,9 @@ struct Cleaners<C> {
     hosting: Arc<Hosting>,
     config: C,
     clock: SharedClock,
+    /// One throttle for all cleaners, because `log.cleaner.io.max.bytes.per.second` limits their sum.
     throttle: Mutex<Throttle>,
+    /// The starting point of the times that the throttle gets.
     began: Instant,
     stop: watch::Receiver<bool>,
 }
@@ -81,16 +85,18 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
 }
 
 impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
+    /// Reserves the dirtiest log for a cleaner; `None` if no log needs compaction.
     async fn next(self: Arc<Self>) -> Option<Dirty> {
         let found = spawn_blocking(move || self.hosting.dirs.grab_dirtiest(self.clock.now())).await;
         found.unwrap_or_default()
     }
 
+    /// Compacts one log. This blocks the thread until it is done or the broker stops.
     fn clean(&self, dirty: &Dirty) {
         let (name, began) = (dirty.name(), self.clock.now());
         if name.starts_with(TRANSACTIONS) {
-            // Compaction removes the outcome of earlier transactions. If a power failure destroyed one of their markers after that, it could not be written
-            // again. So all markers are flushed first.
+            // Compaction removes the outcome of earlier transactions. If a power failure destroyed one of their markers
+            // after that, it could not be written again. So all markers are flushed first.
             self.hosting.dirs.flush_markers(began);
         }
         match dirty.clean(&limits(&(self.config)()), self, began) {
@@ -110,6 +116,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
 }
 
 impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Brake for Cleaners<C> {
+    /// Pauses the cleaner's thread as long as the rate limit demands. Returns `false` if the broker is stopping.
     fn moved(&self, bytes: u64) -> bool {
         let rate = (self.config)().log_cleaner_io_max_bytes_per_second();
         let mut rest = {
@@ -128,6 +135,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Brake for Cleaners<C>
 /// Limits for one cleaner. The configured memory is divided among all cleaners.
 fn limits(config: &BrokerConfig) -> CleanerLimits {
     let threads = i64::from(config.log_cleaner_threads().max(1));
+    // Halved, because as in Kafka a cleaner's share is for reading and writing together.
     let buffer = i64::from(config.log_cleaner_io_buffer_size()) / threads / 2;
     CleanerLimits {
         map_bytes: u64::try_from(config.log_cleaner_dedupe_buffer_size() / threads).unwrap_or(0),

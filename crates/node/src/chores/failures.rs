@@ -1,4 +1,7 @@
 //! Handles failed log dirs. The controller must learn of them; otherwise the partitions in them get no other leader.
+//!
+//! The failure is reported with the next heartbeat, which is sent at once (KIP-858). If no controller hears of it
+//! within `log.dir.failure.timeout.ms`, the broker stops. It is then fenced, which also moves its leaderships.
 
 use crate::chores::lifecycle::Lifecycle;
 use ottla_base::system;
@@ -11,8 +14,8 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tracing::error;
 
-/// Runs until the last sender of failures is dropped. If the log dir `metadata` fails, the process ends. `cut_off` is notified if the controller could not be
-/// told of a failure within `patience`.
+/// Runs until the last sender of failures is dropped. If the log dir `metadata` fails, the process ends. `cut_off` is
+/// notified if the controller could not be told of a failure within `patience`.
 pub async fn run(
     mut failures: mpsc::Receiver<FailedDir>,
     dirs: Arc<LogDirs>,

@@ -1,7 +1,7 @@
 //! Flushes segments soon after they are full, and writes the new recovery point to the checkpoint.
 //!
-//! Otherwise recovery after a crash would read everything that the broker has written since its start. This has a task of its own, because flushing a large
-//! segment takes seconds and nothing else should wait for it.
+//! Otherwise recovery after a crash would read everything that the broker has written since its start. This has a task
+//! of its own, because flushing a large segment takes seconds and nothing else should wait for it.
 
 use crate::chores::housekeeping::tell_failed;
 use crate::replication::hosting::Hosting;

@@ -16,7 +16,9 @@ use tracing::error;
 
 /// A periodic task and the time at which it is next due.
 struct Chore {
+    /// The interval. It is read anew after each run, so that a changed configuration takes effect.
     every_ms: fn(&BrokerConfig) -> i64,
+    /// Does the work, and returns the log dirs that have failed meanwhile.
     run: fn(&LogDirs, Timestamp) -> Vec<FailedDir>,
     due: Uptime,
 }
@@ -27,6 +29,7 @@ const BETWEEN_LOOKS_MS: i64 = 100;
 const LOOK_ROUND_MS: i64 = 1000;
 const NEVER: Uptime = Uptime(i64::MAX);
 
+/// The periodic tasks, each with the time of its first run.
 fn chores(now: Uptime, config: &BrokerConfig) -> Vec<Chore> {
     // Delayed, because the broker is busy with opening its logs at first.
     let later = now + config.log_initial_task_delay_ms();
@@ -89,7 +92,8 @@ pub async fn run(
     // A complete copy waits until the controller knows its log dir.
     let mut moves_rest_until = clock.uptime();
     let mut wall = WallWatch::new(&*clock);
-    // When deleted files and failed logs are checked next. `NEVER` if there are none, because an idle broker should wake as few threads as possible.
+    // When deleted files and failed logs are checked next. `NEVER` if there are none, because an idle broker should
+    // wake as few threads as possible.
     let mut look_round = clock.uptime();
     loop {
         let moving = hosting.is_moving();
@@ -106,6 +110,7 @@ pub async fn run(
             () = hosting.dirs.attention().notified() => look_round = Uptime::default(),
             () = sleep(wait) => {}
         }
+        // Logs remember some times by the wall clock, so they are told when it was set.
         if let Some(step) = wall.step(&*clock) {
             let dirs = hosting.dirs.clone();
             // If this panics, the tasks below fail at the same log and report it.
@@ -150,6 +155,8 @@ pub async fn run(
     }
 }
 
+/// Takes the partitions of failed log dirs offline, and passes the failures on to `failures::run`, which tells the
+/// controller.
 pub async fn tell_failed(hosting: &Hosting, broken: Vec<FailedDir>, failed: &mpsc::Sender<FailedDir>) {
     for dir in broken {
         error!("log dir {} is offline: {}", dir.dir.path().display(), dir.reason);

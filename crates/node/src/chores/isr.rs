@@ -1,4 +1,7 @@
-//! Sends the ISR changes of partition leaders on this broker to the controller, and regularly checks for followers that lag.
+//! Sends the ISR changes of partition leaders on this broker to the controller, and regularly checks for followers that
+//! lag.
+//!
+//! This is Kafka's AlterPartitionManager (KIP-497). Only one AlterPartition request is under way at a time.
 
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
@@ -51,6 +54,7 @@ pub async fn run(
     }
 }
 
+/// The proposals in one request. They are kept, so that each partition can tell whether the response is still current.
 type Asked = BTreeMap<(Uuid, PartitionId), (Arc<Partition>, IsrProposal)>;
 
 /// Sends all pending ISR changes in one request. Changes that arrive meanwhile are part of the next one.
@@ -96,6 +100,7 @@ async fn ask(hosting: &Hosting, image: &Image, channel: &dyn ControllerChannel) 
     }
 }
 
+/// Groups the proposals by topic. They are sorted by topic id, so those of one topic are neighbours.
 fn topics(asked: &Asked) -> Vec<TopicData> {
     let mut topics: Vec<TopicData> = Vec::new();
     for ((topic_id, partition_index), (_, proposal)) in asked {

@@ -1,4 +1,8 @@
 //! The life of a broker as its controller sees it: registration, heartbeats, unfencing and controlled shutdown.
+//!
+//! A broker registers and gets its broker epoch (KIP-631). It is fenced at first: it leads nothing, and clients are not
+//! told of it. Its heartbeats report how far it has applied the metadata log, and ask to be unfenced once it is ready.
+//! To stop, it asks for a shutdown until the controller has moved its leaderships.
 
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
@@ -34,6 +38,7 @@ pub enum BrokerState {
     Recovery,
     /// The broker is unfenced.
     Running,
+    /// The broker has asked to shut down, and waits until other brokers lead its partitions.
     PendingControlledShutdown,
     /// The controller has allowed the shutdown.
     ShuttingDown,
@@ -44,6 +49,7 @@ pub enum BrokerState {
 pub enum NotRegistered {
     /// The cluster has finalized a feature level that this broker does not support.
     Unsupported,
+    /// No controller has accepted the registration within `initial.broker.registration.timeout.ms`.
     TooLate,
 }
 
@@ -66,11 +72,13 @@ pub struct Timing {
     pub register_until: Instant,
 }
 
-/// What the next heartbeat tells the controller.
+/// What the next heartbeat tells the controller. A change sends that heartbeat at once.
 #[derive(Clone, Debug)]
 struct Wishes {
+    /// Whether the broker wants to stay fenced, because it is not ready yet.
     fence: bool,
     shut_down: bool,
+    /// All log dirs that have failed since the start. Each heartbeat repeats them.
     offline: Vec<Uuid>,
     cordoned: Vec<Uuid>,
 }
@@ -136,7 +144,8 @@ impl Lifecycle {
         })
     }
 
-    /// The epoch of this registration. It is part of the broker's requests to the controller, and of the marker of a clean shutdown.
+    /// The epoch of this registration. It is part of the broker's requests to the controller, and of the marker of a
+    /// clean shutdown.
     pub fn broker_epoch(&self) -> i64 {
         self.broker_epoch.load(Ordering::Relaxed)
     }
@@ -146,11 +155,13 @@ impl Lifecycle {
         self.broker_epoch.clone()
     }
 
+    /// The state according to the controller's last response to a heartbeat.
     pub fn state(&self) -> BrokerState {
         *self.state.borrow()
     }
 
-    /// Call this when logs and listeners are ready. Waits until the broker is unfenced. Returns `false` if heartbeats have stopped before.
+    /// Call this when logs and listeners are ready. Waits until the broker is unfenced. Returns `false` if heartbeats
+    /// have stopped before.
     pub async fn ready(&self) -> bool {
         self.wishes.send_modify(|wishes| wishes.fence = false);
         self.state
@@ -160,7 +171,8 @@ impl Lifecycle {
             .is_ok()
     }
 
-    /// Reports failed log dirs. They count as failed until the broker restarts. The future completes when the controller knows.
+    /// Reports failed log dirs. They count as failed until the broker restarts. The future completes when the
+    /// controller knows.
     pub fn directories_failed(&self, directories: &[Uuid]) -> impl Future<Output = ()> + use<> {
         let mut count = 0;
         self.wishes.send_modify(|wishes| {
@@ -183,7 +195,8 @@ impl Lifecycle {
         });
     }
 
-    /// Controlled shutdown: hands over the leaderships of this broker. Returns when the controller allows the shutdown, or after `patience`.
+    /// Controlled shutdown: hands over the leaderships of this broker. Returns when the controller allows the shutdown,
+    /// or after `patience`.
     pub async fn shut_down(self, patience: Duration) {
         self.wishes.send_modify(|wishes| wishes.shut_down = true);
         let mut state = self.state.clone();
@@ -202,6 +215,8 @@ impl Lifecycle {
     }
 }
 
+/// Registers until the controller accepts, and returns the broker epoch. Only UNSUPPORTED_VERSION ends the attempts, so
+/// the caller has to limit the time.
 async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationRequest) -> Result<i64, NotRegistered> {
     let (mut backoff, mut told) = (FIRST_BACKOFF, ErrorCode::None);
     loop {
@@ -209,7 +224,8 @@ async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationR
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => return Ok(response.broker_epoch),
                 ErrorCode::UnsupportedVersion => return Err(NotRegistered::Unsupported),
-                // Most errors disappear by themselves, for example when the session of the previous incarnation ends. So each is logged once.
+                // Most errors disappear by themselves, for example when the session of the previous incarnation ends.
+                // So each is logged once.
                 error if error != told => {
                     let (id, name) = (request.broker_id, error.name());
                     warn!("Unable to register broker {id} because the controller returned error {name}");
@@ -224,8 +240,10 @@ async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationR
 }
 
 impl Beating {
+    /// Sends heartbeats until the controller allows the shutdown or the `Lifecycle` is dropped.
     async fn run(mut self) {
-        // Waits until the metadata includes this registration. Before that, the controller would not unfence the broker anyway.
+        // Waits until the metadata includes this registration. Before that, the controller would not unfence the broker
+        // anyway.
         let known = |image: &Image| self.is_registered(image).then_some(());
         if self.published.wait_until(known).await.is_none() {
             return;
@@ -244,7 +262,8 @@ impl Beating {
                     if refused.is_ok() {
                         self.look_up_registration().await;
                     }
-                    // The pause never exceeds the heartbeat interval, because a controller that has just recovered fences silent brokers.
+                    // The pause never exceeds the heartbeat interval, because a controller that has just recovered
+                    // fences silent brokers.
                     backoff = (backoff * 2).min(self.interval);
                     backoff
                 }
@@ -259,13 +278,14 @@ impl Beating {
         }
     }
 
+    /// Whether the metadata has the registration of this process, and not that of an earlier one with the same node id.
     fn is_registered(&self, image: &Image) -> bool {
         let known = image.broker(self.registration.broker_id);
         known.is_some_and(|broker| broker.incarnation == self.registration.incarnation_id)
     }
 
-    /// Registers again if an administrator has unregistered this broker while it runs. If only the response to a registration was lost, the metadata shows
-    /// the broker epoch.
+    /// Registers again if an administrator has unregistered this broker while it runs. If only the response to a
+    /// registration was lost, the metadata shows the broker epoch.
     async fn look_up_registration(&self) {
         let image = self.published.image();
         let known = image.broker(self.registration.broker_id);
@@ -278,6 +298,7 @@ impl Beating {
         }
     }
 
+    /// The next heartbeat. From its metadata offset, the controller sees whether this broker has caught up.
     fn request(&self, wishes: &Wishes) -> BrokerHeartbeatRequest {
         let starting = *self.state.borrow() == BrokerState::Starting;
         BrokerHeartbeatRequest {
@@ -304,7 +325,8 @@ impl Beating {
         self.state
             .send_if_modified(|state| std::mem::replace(state, after) != after);
         match after {
-            // The first heartbeat hands over the leaderships. The next one, sent immediately, finds out whether that was all.
+            // The first heartbeat hands over the leaderships. The next one, sent immediately, finds out whether that
+            // was all.
             BrokerState::PendingControlledShutdown if before != after => Duration::ZERO,
             BrokerState::PendingControlledShutdown => SHUTDOWN_PAUSE,
             _ => self.interval,

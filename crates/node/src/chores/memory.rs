@@ -1,4 +1,7 @@
 //! Returns memory to the operating system that a few large requests have needed for a short time.
+//!
+//! The allocator keeps freed memory for later use. So this task compares what the process holds with the least that it
+//! has ever held. If the difference is large, it asks the allocator to release what is unused.
 
 use ottla_base::system::{give_back_memory, held_memory, spawn_blocking};
 use std::time::Duration;
@@ -31,12 +34,14 @@ impl Attempts {
         }
     }
 
+    /// Counts a round, and returns whether to try now. `held` is the memory of the process in bytes.
     fn is_due(&mut self, held: usize) -> bool {
         self.least = self.least.min(held);
         self.left = self.left.saturating_sub(1);
         self.left == 0 && held - self.least > MARGIN
     }
 
+    /// Notes the result of an attempt. If it has freed little, the memory is really in use, and the pause doubles.
     fn tried(&mut self, before: usize, after: usize) {
         self.pause = if before.saturating_sub(after) > MARGIN / 4 {
             0
@@ -47,6 +52,7 @@ impl Attempts {
     }
 }
 
+/// Runs until `stop` changes, or ends early if the memory of the process cannot be measured on this system.
 pub async fn run(mut stop: watch::Receiver<bool>) {
     let mut attempts = Attempts::new();
     while timeout(EVERY, stop.wait_for(|stopping| *stopping)).await.is_err() {

@@ -1,4 +1,8 @@
 //! Background tasks of a broker: registration, heartbeats, and maintenance of its logs.
+//!
+//! Each file except `throttle` is one task. `lifecycle` is the place to begin. `isr`, `placing` and `failures` report
+//! to the controller. `housekeeping`, `flushing` and `cleaning` work on the logs. `broker/chores.rs` starts all of them
+//! except `lifecycle`.
 
 pub mod cleaning;
 pub mod failures;

@@ -1,4 +1,8 @@
-//! Creates the logs of new partitions in the background, and reports their log dirs to the controller if it has not chosen them.
+//! Creates the logs of new partitions in the background, and reports their log dirs to the controller if it has not
+//! chosen them.
+//!
+//! The controller needs the log dir of each replica to know which ones are offline when a dir fails (KIP-858).
+//! `replication/placements.rs` keeps the reports that are due.
 
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
@@ -48,12 +52,14 @@ pub async fn run(
         hosting.follow_losses(&published.image());
         tell_all(&hosting, &published, &*channel, &mut stop).await;
     }
-    // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica would be created again in another one.
+    // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
+    // would be created again in another one.
     tell_all(&hosting, &published, &*channel, &mut stop).await;
 }
 
-/// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's controller elects leaders when it unfences a
-/// broker, by the log dirs that it knows at that moment. The image must include this broker's registration.
+/// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's
+/// controller elects leaders when it unfences a broker, by the log dirs that it knows at that moment. The image must
+/// include this broker's registration.
 pub async fn tell_before_leading(hosting: &Hosting, published: &Published, channel: &dyn ControllerChannel) {
     let placed = hosting.placements.untold();
     if placed.is_empty() || !is_wanted(&published.image()) {
@@ -125,6 +131,7 @@ async fn tell(hosting: &Hosting, published: &Published, channel: &dyn Controller
     }
 }
 
+/// The request, grouped by log dir and topic; `None` if the metadata has no registration of this broker.
 fn request(hosting: &Hosting, image: &Image, placed: &[Placed]) -> Option<AssignReplicasToDirsRequest> {
     let broker_epoch = image.broker(hosting.node_id)?.epoch;
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();

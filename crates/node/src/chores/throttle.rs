@@ -1,4 +1,6 @@
 //! Computes the pauses that keep a transfer below a rate limit. Times are durations since any fixed moment.
+//!
+//! The log cleaners use it for `log.cleaner.io.max.bytes.per.second`.
 
 use std::time::Duration;
 

@@ -44,6 +44,7 @@ pub struct Enlisting {
     way: Arc<Way>,
     transactions: Arc<TransactionCoordinators>,
     runtime: Home,
+    /// The queue of the task for each broker. The task starts with the first question for that broker.
     brokers: Mutex<HashMap<NodeId, mpsc::Sender<Question>>>,
 }
 
@@ -68,6 +69,8 @@ impl Enlisting {
         }
     }
 
+    /// Sends one transaction to its coordinator, or calls the coordinator directly if it is on this broker. Fails with
+    /// COORDINATOR_NOT_AVAILABLE if there is none, and with NETWORK_EXCEPTION if it cannot be reached.
     pub async fn ask(&self, image: &Image, transaction: AddPartitionsToTxnTransaction) -> EnlistingResult {
         let coordinator = self.coordinator(image, &transaction.transactional_id);
         let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
@@ -81,12 +84,15 @@ impl Enlisting {
         answer.await.unwrap_or(Err(ErrorCode::NetworkException))
     }
 
+    /// The leader of the partition of `__transaction_state` that holds this id; `None` if there is no topic or no
+    /// leader.
     fn coordinator(&self, image: &Image, transactional_id: &str) -> Option<NodeId> {
         let partition = self.transactions.partition_of(image, transactional_id)?;
         let known = image.topic(self.transactions.topic())?.partition(partition)?;
         (known.leader >= 0).then_some(known.leader)
     }
 
+    /// The queue for a broker. Its task is started at the first call, and keeps one connection to that broker.
     fn questions_to(&self, broker: NodeId) -> mpsc::Sender<Question> {
         let mut brokers = self.brokers.lock();
         let begin = || {
@@ -135,6 +141,7 @@ impl Way {
     }
 }
 
+/// Hands each waiting request its part of the response. Those without a part get an error.
 fn tell(mut asked: HashMap<CompactString, Question>, answer: io::Result<AddPartitionsToTxnResponse>) {
     let error = match &answer {
         Err(_) => ErrorCode::NetworkException,

@@ -1,4 +1,7 @@
 //! The group coordinators on this broker: finds the one for a group and passes commands to it.
+//!
+//! A group belongs to one partition of `__consumer_offsets`, chosen by the hash of its id. The broker that leads that
+//! partition coordinates the group and stores its offsets there.
 
 use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
@@ -47,6 +50,8 @@ impl GroupCoordinators {
         self.topic.partition_of(image, group)
     }
 
+    /// Passes a command to the coordinator of a group, and returns the reply once it is committed. Fails with
+    /// NOT_COORDINATOR if this broker does not lead the group's partition.
     pub async fn run(&self, image: &Image, group: &str, command: Command) -> Result<Reply, ErrorCode> {
         self.topic.run(image, group, command).await
     }

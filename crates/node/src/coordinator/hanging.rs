@@ -1,8 +1,11 @@
-//! Ends hanging transactions after a start. Kafka leaves that to administrators (`kafka-transactions abort`), and until then `read_committed` consumers
-//! cannot read on.
+//! Ends hanging transactions after a start. Kafka leaves that to administrators (`kafka-transactions abort`), and until
+//! then `read_committed` consumers cannot read on.
 //!
-//! A transaction can hang only if something was lost. So it is enough to check those that are open when the broker starts after a power failure or with
-//! damaged files.
+//! A transaction can hang only if something was lost. So it is enough to check those that are open when the broker
+//! starts after a power failure or with damaged files.
+//!
+//! For each of them, the transaction coordinators on this broker are asked how it has ended, and the marker is written
+//! again. A transaction that no coordinator knows is aborted.
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -54,6 +57,7 @@ struct Open {
     topic_id: Uuid,
     index: PartitionId,
     producer_id: ProducerId,
+    /// Offset of the transaction's first record in this partition.
     first_offset: Offset,
     /// Last offset that the producer had written when the broker started.
     last_offset: Offset,
@@ -83,8 +87,9 @@ impl OpenTransactions {
 }
 
 impl Hanging {
-    /// Finds the open transactions. If there are any, this broker's coordinators refuse requests of producers until `OpenTransactions::end` has checked them.
-    /// Otherwise a producer's next transaction could continue one whose marker was lost. Call this once the logs are open, before producers are served.
+    /// Finds the open transactions. If there are any, this broker's coordinators refuse requests of producers until
+    /// `OpenTransactions::end` has checked them. Otherwise a producer's next transaction could continue one whose
+    /// marker was lost. Call this once the logs are open, before producers are served.
     pub fn find(self) -> OpenTransactions {
         let partitions = self.replicas.all();
         let open: Vec<Open> = partitions.iter().flat_map(|partition| open_in(partition)).collect();
@@ -106,6 +111,8 @@ impl Hanging {
         self.transactions.hold_back(false);
     }
 
+    /// Checks the transactions again and again until all have ended. Producers are released after the first round in
+    /// which no check came too early.
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Log>]) {
         let mut pause = FIRST_PAUSE;
         let began = Instant::now();
@@ -161,15 +168,16 @@ impl Hanging {
             },
             topic: partition.topic.clone(),
             partition: open.index,
-            // In a replicated partition, the last marker may have been written by a broker with another clock, so its timestamp cannot be compared.
+            // In a replicated partition, the last marker may have been written by a broker with another clock, so its
+            // timestamp cannot be compared.
             last_marker: producer.last_marker.filter(|_| is_only_here),
             began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
         let (commit, epoch) = match self.transactions.fate(&image, &unended).await {
             Ok(Fate::Ended { commit, epoch }) => (commit, epoch),
-            // No coordinator knows the transaction, but its producer may still write to other partitions. The higher epoch fences it in this one, so that it
-            // aborts the whole transaction instead of committing a part.
+            // No coordinator knows the transaction, but its producer may still write to other partitions. The higher
+            // epoch fences it in this one, so that it aborts the whole transaction instead of committing a part.
             Ok(Fate::Unknown) => (false, producer.epoch.saturating_add(1)),
             Ok(Fate::Pending | Fate::Unclear) => return Look::Pending,
             Err(ErrorCode::CoordinatorLoadInProgress) => return Look::TooEarly,
@@ -189,6 +197,8 @@ impl Hanging {
         Look::Over
     }
 
+    /// Writes the marker that was lost. In `__consumer_offsets` it goes through the group coordinator, which has to
+    /// commit or drop the pending offsets.
     fn end(
         &self,
         partition: &Partition,
@@ -213,6 +223,7 @@ impl Hanging {
     }
 }
 
+/// The open transactions of a partition; none if its log cannot have lost a marker.
 fn open_in(partition: &Partition) -> Vec<Open> {
     let log = partition.log();
     if !log.may_lack_markers() {

@@ -48,7 +48,8 @@ impl MarkerWriter {
         encode(ended)
     }
 
-    /// Writes a marker into its partitions, in the order of the request. A partition that is named several times gets only one marker.
+    /// Writes a marker into its partitions, in the order of the request. A partition that is named several times gets
+    /// only one marker.
     fn append_all(&self, image: &Image, marker: WritableTxnMarker) -> (ProducerId, OfMarker) {
         let ending = Ending {
             producer_id: marker.producer_id,
@@ -69,9 +70,11 @@ impl MarkerWriter {
         (marker.producer_id, topics.collect())
     }
 
+    /// Appends a marker to one partition, without waiting for the followers.
     fn append(&self, image: &Image, ending: &Ending, topic: &str, index: PartitionId) -> Written {
         let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        // This is also the error if another broker leads the partition. The coordinator then looks for the leader again.
+        // This is also the error if another broker leads the partition. The coordinator then looks for the leader
+        // again.
         let partition = self.host.replicas.find(image, id, index);
         let partition = partition.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
         let uncommitted = if topic == self.groups.topic() {
@@ -130,6 +133,7 @@ fn encode(ended: Ended) -> WriteTxnMarkersResponse {
 /// The partition that a marker was written into, and what to wait for; `None` if there is nothing to wait for.
 type Written = Result<Option<(Arc<Partition>, Uncommitted)>, ErrorCode>;
 
+/// Waits until all in-sync replicas have a marker. The caller limits the time.
 async fn committed(written: Written) -> Result<(), ErrorCode> {
     match written? {
         Some((partition, uncommitted)) => partition.committed(uncommitted).await,
@@ -140,7 +144,8 @@ async fn committed(written: Written) -> Result<(), ErrorCode> {
 /// The results of one marker, by topic and partition.
 type OfMarker = Vec<(CompactString, Vec<(PartitionId, Written)>)>;
 
-/// Translates errors of the group coordinator into those that a transaction coordinator expects from a partition's leader.
+/// Translates errors of the group coordinator into those that a transaction coordinator expects from a partition's
+/// leader.
 fn of_partition(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {

@@ -1,5 +1,9 @@
-//! Sends transaction markers to the leaders of the partitions (WriteTxnMarkers). One task per coordinator collects the markers that are due. Each broker gets
-//! one request at a time; markers for this broker are written without a connection.
+//! Sends transaction markers to the leaders of the partitions (WriteTxnMarkers). One task per coordinator collects the
+//! markers that are due. Each broker gets one request at a time; markers for this broker are written without a
+//! connection.
+//!
+//! `Delivery` decides which marker goes to which broker, and which ones are tried again. This file does the I/O for it,
+//! and tells each coordinator which of its markers are written, so that it can complete their transactions.
 
 use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -36,20 +40,25 @@ pub struct Markers {
     pub here: Arc<MarkerWriter>,
 }
 
+/// Markers that have to be sent, with the coordinator that they come from.
 type Due = (Source, Vec<Marker>);
 
 /// Result of a background task.
 enum Done {
+    /// A WriteTxnMarkers request has ended. The connection comes back for the next request; it is `None` for this
+    /// broker.
     Asked(
         NodeId,
         Vec<Parcel>,
         io::Result<WriteTxnMarkersResponse>,
         Option<RemoteBroker>,
     ),
+    /// The coordinator of this partition was told that markers are written, with this result.
     MarkersWritten(PartitionId, Arc<[MarkersWritten]>, Result<(), ErrorCode>),
 }
 
 impl Markers {
+    /// Delivers markers until `stop` becomes true.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             () = self.deliver() => {}
@@ -57,11 +66,13 @@ impl Markers {
         }
     }
 
+    /// The event loop. It alone owns the state, and starts a task for everything that has to wait.
     async fn deliver(self) {
         let this = Arc::new(self);
         let (told, mut due) = mpsc::channel(QUEUE);
         let (mut messengers, mut tasks) = (Tasks::new(), Tasks::new());
         let mut delivery = Delivery::default();
+        // The connections that no request is using at the moment.
         let mut brokers: HashMap<NodeId, RemoteBroker> = HashMap::new();
         let (mut silent, mut next_try) = (HashSet::new(), Instant::now());
         loop {
@@ -119,6 +130,8 @@ impl Markers {
         let Ok(partition) = PartitionId::try_from(partition) else {
             return;
         };
+        // A round lasts as long as one coordinator of this partition. Its number tells outdated markers from current
+        // ones.
         let (mut round, mut anew) = (0, true);
         loop {
             round += u64::from(anew);
@@ -155,7 +168,8 @@ impl Markers {
         }
     }
 
-    /// Waits until this broker leads the partition. If it already does, the coordinator is not ready, and a short pause is enough.
+    /// Waits until this broker leads the partition. If it already does, the coordinator is not ready, and a short pause
+    /// is enough.
     async fn wait_for_coordinator(&self, partition: PartitionId) {
         sleep(AGAIN).await;
         let leader = |image: &Image| {
@@ -165,6 +179,7 @@ impl Markers {
         self.published.wait_until(leader).await;
     }
 
+    /// Sends one WriteTxnMarkers request to a broker, or writes the markers directly if it is this broker.
     async fn ask(self: Arc<Self>, broker: NodeId, parcels: Vec<Parcel>, connection: Option<RemoteBroker>) -> Done {
         let request = delivery::request(&parcels);
         if broker == self.node_id {
@@ -179,6 +194,7 @@ impl Markers {
         Done::Asked(broker, parcels, answer, Some(connection))
     }
 
+    /// Tells a coordinator which of its markers are written.
     async fn tell(self: Arc<Self>, partition: PartitionId, told: Arc<[MarkersWritten]>) -> Done {
         let answer = self
             .transactions
@@ -187,6 +203,8 @@ impl Markers {
         Done::MarkersWritten(partition, told, answer.map(drop))
     }
 
+    /// Like `tell`, after a pause. For a coordinator that could not write, because its partition had too few in-sync
+    /// replicas.
     async fn tell_again(self: Arc<Self>, partition: PartitionId, told: Arc<[MarkersWritten]>) -> Done {
         sleep(AGAIN).await;
         self.tell(partition, told).await

@@ -1,4 +1,11 @@
 //! Runs a coordinator, which is a state machine, for each partition of an internal topic that this broker leads.
+//!
+//! The state machines themselves are in `ottla_decisions`. Begin with `runtime`, which runs commands, writes their
+//! records and holds back the replies until these are committed. `shard` has the state of one partition, `replaying`
+//! loads it, and `topic` maps names to partitions.
+//!
+//! Handlers use `groups` and `transactions`. The other files carry transactions across brokers: `enlisting` at their
+//! beginning, and `markers`, `marker_writer` and `hanging` at their end.
 
 pub mod enlisting;
 pub mod groups;

@@ -7,12 +7,13 @@ use tokio::sync::Mutex;
 /// The unused rest of the current block of producer ids.
 #[derive(Default)]
 pub struct ProducerIds {
+    /// The lock is held while the next block is fetched, so that only one request goes to the controller.
     left: Mutex<Range<ProducerId>>,
 }
 
 impl ProducerIds {
-    /// Returns an unused producer id. When the current block is used up, `fetch` asks the controller for another one; concurrent callers wait for the
-    /// same block.
+    /// Returns an unused producer id. When the current block is used up, `fetch` asks the controller for another one;
+    /// concurrent callers wait for the same block.
     pub async fn next<F>(&self, fetch: impl FnOnce() -> F) -> Result<ProducerId, ErrorCode>
     where
         F: Future<Output = Result<Range<ProducerId>, ErrorCode>>,

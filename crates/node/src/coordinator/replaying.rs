@@ -1,6 +1,7 @@
 //! Reads a partition of an internal topic from beginning to end, to rebuild the state of its coordinator.
 //!
-//! Records that cannot be read are skipped and logged, so that one bad record does not make the whole partition unavailable.
+//! Records that cannot be read are skipped and logged, so that one bad record does not make the whole partition
+//! unavailable.
 
 use crate::replication::partition::Partition;
 use bytes::Bytes;
@@ -23,6 +24,7 @@ const MOST_LEFT_OUT: usize = 100;
 
 /// What a record in the log means for the coordinator.
 enum Event<'a, R> {
+    /// A record outside of any transaction. It takes effect at once.
     Written(&'a R),
     /// A record of an open transaction, with its producer.
     Pending(ProducerId, &'a R),
@@ -30,7 +32,8 @@ enum Event<'a, R> {
     Ended(ProducerId, bool),
 }
 
-/// Creates a coordinator and applies all records of the partition. If a record causes a panic, loading starts again without that record.
+/// Creates a coordinator and applies all records of the partition. If a record causes a panic, loading starts again
+/// without that record.
 pub fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() -> M) -> Result<M, String> {
     let mut left_out = BTreeSet::new();
     loop {
@@ -78,7 +81,8 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             Err(error) => return Err(format!("{error:?} at offset {next}")),
         }
         if next == before {
-            // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this partition.
+            // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this
+            // partition.
             next = log.fence(before).map_err(|error| error.to_string())?;
             if next <= before {
                 return Err(format!("no batch at offset {before}"));
@@ -94,6 +98,7 @@ fn leave_out(partition: &Partition, offset: Offset, why: &str) {
     error!("the record at offset {offset} of {topic}-{index} is left out: {why}");
 }
 
+/// Decodes the records of one batch, and passes them to `apply` as events.
 fn show<R: Written>(partition: &Partition, batch: &Batch<'_>, apply: &mut impl FnMut(Offset, Event<'_, R>)) {
     let at: Offset = batch.header.base_offset;
     let producer = batch.header.producer_id;

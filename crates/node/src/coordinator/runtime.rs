@@ -1,10 +1,14 @@
 //! Runs a coordinator (a state machine, `Machine`) for each partition of an internal topic that this broker leads.
 //!
-//! Records of commands that arrive close together share a batch. A reply is sent only once everything that it depends on is appended and committed, even for
-//! commands that only read. If a coordinator has applied records that cannot be appended, or if it panics, it is discarded and loaded again from the log.
-//! Waiting clients are told to retry.
+//! Records of commands that arrive close together share a batch. A reply is sent only once everything that it depends
+//! on is appended and committed, even for commands that only read. If a coordinator has applied records that cannot be
+//! appended, or if it panics, it is discarded and loaded again from the log. Waiting clients are told to retry.
 //!
-//! The lock of a coordinator is held briefly: expired timers are handled in short steps, and expensive work runs as a background task.
+//! The lock of a coordinator is held briefly: expired timers are handled in short steps, and expensive work runs as a
+//! background task.
+//!
+//! A command takes this way: `run` locks the coordinator, `judge` lets it decide, `write` adds the records to the open
+//! batch and applies them, `close` appends the batch, and `watch_commits` sends the replies.
 
 use crate::coordinator::replaying;
 use crate::coordinator::shard::{Part, Shard, State, Unclosed};
@@ -31,6 +35,7 @@ use tracing::{error, info, warn};
 
 /// How to create a coordinator, and the settings that it runs with.
 pub struct Maker<M: Machine> {
+    /// Creates an empty state machine. It is called again for each load.
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
     pub world: MakeWorld<M>,
     pub compression: Compression,
@@ -49,6 +54,7 @@ pub type MakeWorld<M> = Box<dyn Fn(&Partition) -> <M as Machine>::World + Send +
 pub enum Linger {
     /// Until all tasks that are ready have run. On an idle broker this causes no delay.
     WhileBusy,
+    /// For a fixed time. With zero, the batch is closed after each command.
     For(Duration),
 }
 
@@ -63,7 +69,9 @@ impl Linger {
 pub struct Coordinators<M: Machine> {
     pub(super) maker: Maker<M>,
     pub(super) clock: SharedClock,
+    /// The runtime on which background tasks are started, even if a request is handled on another one.
     runtime: Home,
+    /// Limits how many background tasks run at once, for all coordinators of the topic together.
     errands: Semaphore,
     shards: RwLock<HashMap<PartitionId, Arc<Shard<M>>>>,
 }
@@ -87,9 +95,12 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         })
     }
 
-    /// Passes a command to the coordinator of a partition. Returns its reply once everything that the reply depends on is committed.
+    /// Passes a command to the coordinator of a partition. Returns its reply once everything that the reply depends on
+    /// is committed.
     pub async fn run(self: &Arc<Self>, partition: PartitionId, command: M::Command) -> Result<M::Reply, ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
+        // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
+        // again.
         if M::means_to_write(&command) && !shard.partition.has_enough_in_sync() {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
@@ -101,8 +112,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             (answer, begins)
         };
         if begins {
-            // On the runtime for expensive requests this task may be delayed, which would delay all commands in the batch. So the background task closes the
-            // batch in that case.
+            // On the runtime for expensive requests this task may be delayed, which would delay all commands in the
+            // batch. So the background task closes the batch in that case.
             let at_home = Home::current().id() == self.runtime.id();
             match self.maker.linger {
                 Linger::WhileBusy if at_home => self.close_own(&shard).await,
@@ -159,6 +170,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         self.begin(shard);
     }
 
+    /// Starts the two tasks of a coordinator: one loads it and runs its timers, and the other closes its batches.
     fn begin(self: &Arc<Self>, shard: Arc<Shard<M>>) {
         let (this, served) = (self.clone(), shard.clone());
         self.runtime.spawn(async move { this.serve(served).await });
@@ -201,6 +213,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         self.shards.read()
     }
 
+    /// The coordinator of a partition; `None` if this broker does not lead it. It may still be loading.
     pub(super) fn shard(&self, partition: PartitionId) -> Option<Arc<Shard<M>>> {
         self.shards().get(&partition).cloned()
     }
@@ -247,7 +260,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
-    /// The task that began a batch also closes it, which saves waking another task. If it is cancelled before, the background task closes the batch.
+    /// The task that began a batch also closes it, which saves waking another task. If it is cancelled before, the
+    /// background task closes the batch.
     async fn close_own(self: &Arc<Self>, shard: &Arc<Shard<M>>) {
         let unclosed = Unclosed(shard);
         tokio::task::yield_now().await;
@@ -255,6 +269,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         self.close(shard, &mut shard.lock());
     }
 
+    /// Replays the partition on a blocking thread, and activates the coordinator. Returns `false` if that failed or the
+    /// coordinator was discarded meanwhile.
     async fn load(self: &Arc<Self>, shard: &Arc<Shard<M>>) -> bool {
         if shard.lock().is_gone() {
             return false;
@@ -279,7 +295,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             }
         };
         state.activate(machine);
-        // The log may end with records of the previous leader that are not committed yet. They are applied, too, so replies must wait for them.
+        // The log may end with records of the previous leader that are not committed yet. They are applied, too, so
+        // replies must wait for them.
         if let Some(end) = shard.partition.uncommitted_end() {
             self.answer_once_committed(shard, &mut state, end, Vec::new());
         }
@@ -287,13 +304,15 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         true
     }
 
-    /// Handles the timers that are due. Returns `false` if some are left, because other tasks should get the coordinator first.
+    /// Handles the timers that are due. Returns `false` if some are left, because other tasks should get the
+    /// coordinator first.
     fn expire(self: &Arc<Self>, shard: &Arc<Shard<M>>) -> bool {
         let began = Instant::now();
         let mut state = shard.lock();
         let now = self.clock.uptime();
         while let Some(timer) = state.take_due(now) {
-            // Timers that are set for now run in the next millisecond at the earliest, so that a coordinator cannot loop.
+            // Timers that are set for now run in the next millisecond at the earliest, so that a coordinator cannot
+            // loop.
             let expire = |machine: &mut M, world: &M::World| machine.expire(world, timer).not_before(now + 1);
             self.judge_unasked(shard, &mut state, expire);
             if began.elapsed() > PIECE {
@@ -305,8 +324,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 
     /// Runs one command and carries out its decision. Returns whether it began a batch, which the caller has to close.
     ///
-    /// After a panic the coordinator's state may be inconsistent. The command that caused it fails with UNKNOWN_SERVER_ERROR; other clients are told
-    /// to retry.
+    /// After a panic the coordinator's state may be inconsistent. The command that caused it fails with
+    /// UNKNOWN_SERVER_ERROR; other clients are told to retry.
     pub(super) fn judge(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
@@ -336,6 +355,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
+    /// Discards a coordinator after a panic or an error of its log, and starts a successor that loads the partition
+    /// again.
     fn fail(self: &Arc<Self>, shard: &Arc<Shard<M>>, state: &mut State<M>, why: &str) {
         let (topic, index) = (&shard.partition.topic, shard.partition.index);
         error!("the coordinator of {topic}-{index} has failed and begins anew: {why}");
@@ -382,7 +403,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         for (timer, at) in decision.timers {
             state.set_timer(timer, at);
         }
-        // Wake the timer task only if the next timer is earlier than before. Heartbeats that prolong a session move it later.
+        // Wake the timer task only if the next timer is earlier than before. Heartbeats that prolong a session move it
+        // later.
         if state.first_due().is_some_and(|due| next.is_none_or(|next| due < next)) {
             shard.timers_changed.notify_one();
         }
@@ -394,7 +416,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         begins
     }
 
-    /// Adds records to the open batch and applies them. Returns whether the caller must close the batch, or `None` if the coordinator was discarded.
+    /// Adds records to the open batch and applies them. Returns whether the caller must close the batch, or `None` if
+    /// the coordinator was discarded.
     fn write(self: &Arc<Self>, shard: &Arc<Shard<M>>, state: &mut State<M>, records: &[M::Record]) -> Option<bool> {
         let part = match Part::of(records, self.clock.now()) {
             Ok(part) => part,
@@ -421,7 +444,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
-    /// Appends the open batch, if there is one, and sends the replies that waited for it. Returns `false` if the coordinator was discarded.
+    /// Appends the open batch, if there is one, and sends the replies that waited for it. Returns `false` if the
+    /// coordinator was discarded.
     pub(super) fn close(self: &Arc<Self>, shard: &Arc<Shard<M>>, state: &mut State<M>) -> bool {
         let Some(batch) = state.take_batch() else {
             return true;
@@ -456,6 +480,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
+    /// Holds replies back until the log is committed up to `end`, and starts the task that waits for that if none runs.
     pub(super) fn answer_once_committed(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
@@ -477,6 +502,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             let outcome = loop {
                 match timeout(self.maker.patience, committed.as_mut()).await {
                     Ok(outcome) => break outcome,
+                    // The clients get an error, but the wait goes on: the records are applied, and later replies depend
+                    // on them.
                     Err(_) => shard.lock().refuse_uncommitted(ErrorCode::CoordinatorNotAvailable),
                 }
             };
@@ -489,6 +516,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 }
 
+/// The message of a panic, for the log.
 fn text_of(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))

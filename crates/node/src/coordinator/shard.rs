@@ -1,4 +1,6 @@
 //! One partition of an internal topic, with its coordinator, timers, open batch and waiting clients.
+//!
+//! This file only keeps the state. `runtime.rs` decides what happens to it.
 
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
@@ -19,9 +21,12 @@ use tokio::sync::{Notify, oneshot};
 /// One partition of an internal topic and its coordinator.
 pub struct Shard<M: Machine> {
     pub partition: Arc<Partition>,
+    /// The leader epoch in which this broker was elected. Appends fail once the partition has another one.
     pub epoch: LeaderEpoch,
     state: Mutex<State<M>>,
+    /// Wakes the task that runs the timers, because one is due earlier than it expects.
     pub timers_changed: Notify,
+    /// Wakes the task that closes batches.
     pub batch_begun: Notify,
     /// How many coordinators of this partition have failed in a row.
     failures: u32,
@@ -29,6 +34,7 @@ pub struct Shard<M: Machine> {
 }
 
 impl<M: Machine> Shard<M> {
+    /// A coordinator that is not loaded yet. It refuses commands until `State::activate` is called.
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch) -> Shard<M> {
         Shard {
             partition,
@@ -54,7 +60,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Like `successor`, after a failure that other brokers have caused. They may recover at any moment, so the pause stays short.
+    /// Like `successor`, after a failure that other brokers have caused. They may recover at any moment, so the pause
+    /// stays short.
     pub fn early_successor(&self) -> Shard<M> {
         Shard {
             failures: 2,
@@ -62,7 +69,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Pause before the coordinator is loaded. It grows with each failure, so that a permanent fault does not keep the broker busy.
+    /// Pause before the coordinator is loaded. It grows with each failure, so that a permanent fault does not keep the
+    /// broker busy.
     pub fn pause(&self) -> Duration {
         match self.failures {
             0 | 1 => Duration::ZERO,
@@ -77,7 +85,8 @@ impl<M: Machine> Shard<M> {
         self.batch_begun.notify_one();
     }
 
-    /// Locks the state. Spins for a moment first. If another thread holds the lock for longer, the other tasks of this thread move to another thread.
+    /// Locks the state. Spins for a moment first. If another thread holds the lock for longer, the other tasks of this
+    /// thread move to another thread.
     pub fn lock(&self) -> MutexGuard<'_, State<M>> {
         for _ in 0..SPINS {
             if let Some(state) = self.state.try_lock() {
@@ -100,8 +109,10 @@ impl<M: Machine> Drop for Unclosed<'_, M> {
 
 /// State of a coordinator.
 enum Phase<M> {
+    /// The partition is being replayed. Commands get COORDINATOR_LOAD_IN_PROGRESS.
     Loading,
     Active(M),
+    /// The coordinator was discarded for good. Commands get NOT_COORDINATOR.
     Gone,
 }
 
@@ -110,6 +121,7 @@ pub struct Part {
     /// Keys and values, one after the other.
     bytes: Bytes,
     ends: Vec<RecordEnds>,
+    /// The timestamp that the records get in their batch.
     now: Timestamp,
 }
 
@@ -122,6 +134,7 @@ struct RecordEnds {
 }
 
 impl Part {
+    /// Encodes the records. Fails if a field is too long for its format.
     pub fn of<R: Written>(records: &[R], now: Timestamp) -> Result<Part, TooLong> {
         let mut writer = Writer::with_capacity(records.len() * USUAL);
         let one = |record| {
@@ -163,6 +176,7 @@ impl Part {
         }
     }
 
+    /// The key and the value of each record. The value is `None` for a tombstone.
     fn records(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         let mut begin = 0;
         self.ends.iter().map(move |ends| {
@@ -192,14 +206,18 @@ pub type PendingReply<M> = oneshot::Receiver<Result<<M as Machine>::Reply, Error
 /// Everything that the lock of a coordinator protects.
 pub struct State<M: Machine> {
     phase: Phase<M>,
+    /// Tickets number the commands. A state machine names the ticket when it replies, which may be much later, as for
+    /// JoinGroup.
     last_ticket: u64,
     /// Clients that wait for a reply.
     asked: BTreeMap<Ticket, oneshot::Sender<Result<M::Reply, ErrorCode>>>,
     batch: Option<Batch<M>>,
     /// Replies whose records are appended but not committed yet.
     uncommitted: VecDeque<Waiting<M>>,
-    /// Whether a task waits for the first entry of `uncommitted`. There must be only one, because each removes the entry that it has waited for.
+    /// Whether a task waits for the first entry of `uncommitted`. There must be only one, because each removes the
+    /// entry that it has waited for.
     is_watched: bool,
+    /// When each timer is due. `by_time` has the same entries in the order of their times.
     timers: BTreeMap<M::Timer, Uptime>,
     by_time: BTreeSet<(Uptime, M::Timer)>,
 }
@@ -220,6 +238,7 @@ impl<M: Machine> Default for State<M> {
 }
 
 impl<M: Machine> State<M> {
+    /// The state machine, or the error for clients if it is still loading or was discarded.
     pub fn machine(&mut self) -> Result<&mut M, ErrorCode> {
         match &mut self.phase {
             Phase::Loading => Err(ErrorCode::CoordinatorLoadInProgress),
@@ -232,6 +251,7 @@ impl<M: Machine> State<M> {
         matches!(self.phase, Phase::Gone)
     }
 
+    /// Registers a new command. Returns its ticket, and the channel on which its reply will arrive.
     pub fn admit(&mut self) -> Result<(Ticket, PendingReply<M>), ErrorCode> {
         self.machine()?;
         // Removes clients that have disconnected.
@@ -245,7 +265,8 @@ impl<M: Machine> State<M> {
         Ok((ticket, answer))
     }
 
-    /// Whether the records fit into the open batch. If none is open, the answer is yes, because a new one accepts any size.
+    /// Whether the records fit into the open batch. If none is open, the answer is yes, because a new one accepts any
+    /// size.
     pub fn has_room_for(&self, part: &Part, most: usize) -> bool {
         let open = self.batch.as_ref();
         open.is_none_or(|batch| batch.builder.size().saturating_add(part.size()) <= most)
@@ -262,11 +283,13 @@ impl<M: Machine> State<M> {
         begins
     }
 
+    /// Removes the open batch. The caller has to append it and send its replies, or discard the coordinator.
     pub fn take_batch(&mut self) -> Option<Batch<M>> {
         self.batch.take()
     }
 
-    /// Replies depend on everything that was applied so far. So they wait for the open batch or, if there is none, for the last uncommitted one.
+    /// Replies depend on everything that was applied so far. So they wait for the open batch or, if there is none, for
+    /// the last uncommitted one.
     pub fn answer_in_order(&mut self, replies: Vec<(Ticket, M::Reply)>) {
         match (&mut self.batch, self.uncommitted.back_mut()) {
             (Some(batch), _) => batch.replies.extend(replies),
@@ -275,13 +298,15 @@ impl<M: Machine> State<M> {
         }
     }
 
-    /// Holds replies back until the log is committed up to `end`. Returns whether the caller must start the task that waits for that.
+    /// Holds replies back until the log is committed up to `end`. Returns whether the caller must start the task that
+    /// waits for that.
     pub fn answer_once_committed(&mut self, end: Uncommitted, replies: Vec<(Ticket, M::Reply)>) -> bool {
         self.uncommitted.push_back(Waiting { end, replies });
         !std::mem::replace(&mut self.is_watched, true)
     }
 
-    /// The next records whose commit the task waits for. After `None` the task must end; the next waiting record starts a new one.
+    /// The next records whose commit the task waits for. After `None` the task must end; the next waiting record starts
+    /// a new one.
     pub fn next_to_watch(&mut self) -> Option<Uncommitted> {
         let next = self.uncommitted.front().map(|first| first.end);
         self.is_watched = next.is_some();
@@ -308,12 +333,14 @@ impl<M: Machine> State<M> {
         }
     }
 
+    /// Sends replies now. Everything that they depend on must be committed.
     pub fn answer(&mut self, replies: Vec<(Ticket, M::Reply)>) {
         for (ticket, reply) in replies {
             self.tell(ticket, Ok(reply));
         }
     }
 
+    /// Sends the reply for a ticket. Only the first reply counts, and a ticket whose client is gone is ignored.
     fn tell(&mut self, ticket: Ticket, answer: Result<M::Reply, ErrorCode>) {
         if let Some(asker) = self.asked.remove(&ticket) {
             // The client may have disconnected.
@@ -321,10 +348,13 @@ impl<M: Machine> State<M> {
         }
     }
 
+    /// Ends the loading. From now on commands are admitted.
     pub fn activate(&mut self, machine: M) {
         self.phase = Phase::Active(machine);
     }
 
+    /// Drops the state machine, its timers and the open batch. This closes the channels of all waiting clients, which
+    /// then get NOT_COORDINATOR.
     pub fn give_up(&mut self) {
         *self = State {
             phase: Phase::Gone,
@@ -333,6 +363,7 @@ impl<M: Machine> State<M> {
         };
     }
 
+    /// Sets a timer, replacing its earlier time. `None` cancels it.
     pub fn set_timer(&mut self, timer: M::Timer, at: Option<Uptime>) {
         if let Some(before) = self.timers.remove(&timer) {
             self.by_time.remove(&(before, timer.clone()));
@@ -343,10 +374,12 @@ impl<M: Machine> State<M> {
         }
     }
 
+    /// When the earliest timer is due; `None` if none is set.
     pub fn first_due(&self) -> Option<Uptime> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
+    /// Removes and returns the earliest timer, if it is due.
     pub fn take_due(&mut self, now: Uptime) -> Option<M::Timer> {
         if self.by_time.first().is_none_or(|(at, _)| *at > now) {
             return None;

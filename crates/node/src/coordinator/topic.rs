@@ -1,4 +1,5 @@
-//! The internal topic of one kind of coordinator: which partition holds a group or transactional id, and which partitions this broker leads.
+//! The internal topic of one kind of coordinator: which partition holds a group or transactional id, and which
+//! partitions this broker leads.
 
 use crate::coordinator::runtime::{Coordinators, Linger, Maker};
 use crate::quorum::observer::Published;
@@ -32,8 +33,8 @@ impl Host {
         World {
             now: self.clock.now(),
             uptime: self.clock.uptime(),
-            // A coordinator takes topics that are missing in its image for deleted ones and drops their offsets. So the image must be at least as new as the one
-            // that made this broker the leader.
+            // A coordinator takes topics that are missing in its image for deleted ones and drops their offsets. So the
+            // image must be at least as new as the one that made this broker the leader.
             image: self.published.newest(),
             config: (self.config)(),
             is_writable: partition.has_enough_in_sync(),
@@ -55,8 +56,8 @@ pub struct Topic<M: Machine> {
     pub(super) node_id: NodeId,
     replicas: Arc<Replicas>,
     pub coordinators: Arc<Coordinators<M>>,
-    /// Number of partitions when this broker first saw the topic; 0 if there is no topic. As in Kafka, partitions that are added later count only after a
-    /// restart. Otherwise existing groups would move.
+    /// Number of partitions when this broker first saw the topic; 0 if there is no topic. As in Kafka, partitions that
+    /// are added later count only after a restart. Otherwise existing groups would move.
     partitions: AtomicI32,
 }
 
@@ -91,6 +92,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
         partition_of(name, if first > 0 { first } else { now })
     }
 
+    /// Passes a command to the coordinator for the group or transactional id `name`.
     pub async fn run(&self, image: &Image, name: &str, command: M::Command) -> Result<M::Reply, ErrorCode> {
         // Without the topic there is no coordinator.
         let partition = self.partition_of(image, name).ok_or(ErrorCode::NotCoordinator)?;
@@ -133,7 +135,8 @@ fn partition_of(name: &str, count: i32) -> Option<PartitionId> {
 mod tests {
     use super::*;
 
-    /// The expected values are those of Kafka. With others, groups and transactions would not be found after a log dir changes from Kafka to Ottla or back.
+    /// The expected values are those of Kafka. With others, groups and transactions would not be found after a log dir
+    /// changes from Kafka to Ottla or back.
     #[test]
     fn a_group_is_stored_in_the_same_partition_as_in_kafka() {
         for (group, count, partition) in [

@@ -1,7 +1,8 @@
 //! Writes transactional records to an internal topic, and tells its coordinators when a transaction ends.
 //!
-//! Transactional records get a batch of their own. The partition may refuse it, because the transaction has ended or the producer was fenced. So the batch is
-//! appended first and applied afterwards, and a refusal affects no other command.
+//! Transactional records get a batch of their own. The partition may refuse it, because the transaction has ended or
+//! the producer was fenced. So the batch is appended first and applied afterwards, and a refusal affects no other
+//! command.
 
 use crate::coordinator::runtime::Coordinators;
 use crate::coordinator::shard::{Part, Shard};
@@ -18,6 +19,7 @@ use std::sync::Arc;
 pub struct Within {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
+    /// Shows the partition that the transaction coordinator has confirmed this transaction (KIP-890).
     pub proof: Proof,
 }
 
@@ -43,6 +45,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 let records = std::mem::take(&mut decision.records);
                 written = self.append_within(&shard, within, &records);
                 if written.is_ok() {
+                    // The records stay pending: they take effect only when `end_transaction` commits them.
                     let apply = |record| machine.apply_pending(within.producer_id, record);
                     records.iter().for_each(apply);
                 }
@@ -58,6 +61,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 
+    /// Appends the records as one transactional batch of the producer. Returns what to wait for, or `None` if there are
+    /// no records or no followers.
     fn append_within(
         &self,
         shard: &Shard<M>,
@@ -87,7 +92,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         appended.map_err(|rejection| told(rejection.code))
     }
 
-    /// Writes a transaction marker and tells the coordinator. The caller waits until the returned position is committed.
+    /// Writes a transaction marker and tells the coordinator. The caller waits until the returned position is
+    /// committed.
     pub fn end_transaction(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -95,6 +101,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     ) -> Result<Option<Uncommitted>, ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
         let mut state = shard.lock();
+        // Fails while the coordinator is loading, because it would miss the marker.
         state.machine()?;
         if !self.close(&shard, &mut state) {
             return Err(ErrorCode::NotCoordinator);

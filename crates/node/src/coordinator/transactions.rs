@@ -1,4 +1,8 @@
-//! The transaction coordinators on this broker: finds the one for a transactional id, and adds partitions to transactions.
+//! The transaction coordinators on this broker: finds the one for a transactional id, and adds partitions to
+//! transactions.
+//!
+//! A transactional id belongs to one partition of `__transaction_state`, chosen by its hash. The broker that leads that
+//! partition coordinates its transactions.
 
 use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
@@ -47,6 +51,8 @@ impl TransactionCoordinators {
         self.topic.node_id
     }
 
+    /// While this is set, `run` and `ask` fail with COORDINATOR_LOAD_IN_PROGRESS. `fate` still works, because the check
+    /// for hanging transactions needs it.
     pub(super) fn hold_back(&self, holds_back: bool) {
         self.holds_back.store(holds_back, Ordering::Release);
     }
@@ -60,6 +66,8 @@ impl TransactionCoordinators {
         self.topic.partition_of(image, transactional_id)
     }
 
+    /// Passes a command to the coordinator of a transactional id. While hanging transactions are checked after a start,
+    /// this fails with COORDINATOR_LOAD_IN_PROGRESS, which producers retry.
     pub async fn run(&self, image: &Image, transactional_id: &str, command: Command) -> Result<Reply, ErrorCode> {
         if self.holds_back.load(Ordering::Acquire) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
@@ -79,8 +87,8 @@ impl TransactionCoordinators {
         Ok((epoch, reply))
     }
 
-    /// Adds partitions to a transaction, or only verifies that they belong to it. Called for brokers that ask on behalf of producers with transaction version
-    /// 2, where each transaction has its own epoch.
+    /// Adds partitions to a transaction, or only verifies that they belong to it. Called for brokers that ask on behalf
+    /// of producers with transaction version 2, where each transaction has its own epoch.
     pub async fn add_partitions(
         &self,
         image: &Image,
@@ -108,6 +116,7 @@ impl TransactionCoordinators {
         result(id, topics, errors)
     }
 
+    /// Has the coordinator add or verify the partitions. Returns an error code for each, or one error for all.
     async fn judge(
         &self,
         image: &Image,
@@ -144,8 +153,11 @@ impl TransactionCoordinators {
         Ok(())
     }
 
-    /// How a transaction that is open in a partition will end. Fails if its coordinator may be on another broker or is still loading.
+    /// How a transaction that is open in a partition will end. Fails if its coordinator may be on another broker or is
+    /// still loading.
     pub async fn fate(&self, image: &Image, unended: &Unended) -> Result<Fate, ErrorCode> {
+        // A log knows only the producer id, which does not tell the partition of the coordinator. So all coordinators
+        // are asked.
         let command = || Command::Fate(unended.clone());
         let answers = self.topic.coordinators.run_all(command).await;
         let partitions = image.topic(TOPIC).map_or(&[][..], |known| known.partitions());
@@ -163,6 +175,7 @@ impl TransactionCoordinators {
                 _ => return Err(ErrorCode::UnknownServerError),
             }
         }
+        // The transaction is unknown only if every coordinator of the cluster has been asked.
         if are_all_here {
             Ok(Fate::Unknown)
         } else {

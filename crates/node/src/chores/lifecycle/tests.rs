@@ -184,7 +184,8 @@ async fn a_broker_recovers_if_the_response_to_its_second_registration_is_lost() 
     let broker = Lifecycle::start(request.clone(), timing, channel.clone(), node.published.clone());
     let broker = broker.await.unwrap();
     assert!(broker.ready().await);
-    // The broker is unregistered. The test registers it again, so that the broker itself never sees the response with its new epoch.
+    // The broker is unregistered. The test registers it again, so that the broker itself never sees the response with
+    // its new epoch.
     let gone = UnregisterBrokerRequest { broker_id: 1 };
     let unregister = move |controller: &Controller, _: &mut Moment<'_>| controller.unregister_broker(&gone);
     node.quorum.handle().submit(unregister).await.unwrap();
@@ -236,7 +237,8 @@ async fn a_broker_that_lacks_a_finalized_feature_does_not_retry_registration() {
     node.stop().await;
 }
 
-/// A controller that has just recovered starts a new session for each known broker, so heartbeats must not become less frequent.
+/// A controller that has just recovered starts a new session for each known broker, so heartbeats must not become less
+/// frequent.
 #[tokio::test]
 async fn heartbeats_stay_frequent_while_no_controller_answers() {
     let folder = Folder::formatted();

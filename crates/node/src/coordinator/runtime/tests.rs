@@ -269,8 +269,8 @@ async fn a_failed_append_fails_waiting_commands_and_reloads_the_coordinator() {
     ];
     scene.allow(100);
     scene.refuse_beyond(100);
-    // The third command does not fit into the second batch, so that is closed. The log refuses it, and the coordinator is discarded with all waiting
-    // commands.
+    // The third command does not fit into the second batch, so that is closed. The log refuses it, and the coordinator
+    // is discarded with all waiting commands.
     let third = scene.ask(Ask::Add(8, 0)).await;
     assert_eq!(told(first).await, [Ok(1), Ok(1)]);
     assert_eq!(told(second).await, [Err(ErrorCode::NotCoordinator); 3]);
