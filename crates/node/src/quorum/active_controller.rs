@@ -1,7 +1,11 @@
 //! The metadata quorum with a single voter: makes the decisions of the controller durable, in order.
 //!
-//! Each command is decided, applied to the controller, appended, flushed and then answered. The high watermark moves after the flush. No response, not even a
-//! refusal, is sent before everything that it depends on is on disk. Many commands share one flush.
+//! Each command is decided, applied to the controller, appended, flushed and then answered. The high watermark moves
+//! after the flush. No response, not even a refusal, is sent before everything that it depends on is on disk. Many
+//! commands share one flush.
+//!
+//! `Quorum` owns the background tasks, and `QuorumHandle` is what all other code uses. The steps of a decision are in
+//! `deciding.rs`, and the thread that flushes is in `controller_tasks.rs`.
 
 use crate::quorum::deciding::{ExclusiveController, level};
 use crate::quorum::metadata_log::MetadataBatch;
@@ -35,10 +39,12 @@ pub struct Identity {
     pub endpoints: Vec<Endpoint>,
     /// Id of the log dir that holds the metadata log.
     pub directory: Uuid,
+    /// Seeds the random numbers that the controller's decisions use.
     pub seed: [u8; 32],
 }
 
-/// The quorum has stopped. It makes no more decisions, and commands that were not answered may or may not have taken effect.
+/// The quorum has stopped. It makes no more decisions, and commands that were not answered may or may not have taken
+/// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
@@ -53,6 +59,7 @@ impl std::error::Error for Stopped {}
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undecided {
+    /// The quorum has stopped. The command may or may not have taken effect.
     Stopped,
     /// The command has failed and changed nothing.
     Refused,
@@ -86,7 +93,8 @@ pub struct QuorumStatus {
     pub leader_id: NodeId,
     pub leader_epoch: LeaderEpoch,
     pub high_watermark: Offset,
-    /// Log end offset, without no-op records that are not flushed yet. Otherwise followers would seem to lag because of them.
+    /// Log end offset, without no-op records that are not flushed yet. Otherwise followers would seem to lag because of
+    /// them.
     pub log_end: Offset,
     pub voter_directory: Uuid,
     pub kraft_version: i16,
@@ -102,7 +110,9 @@ pub(super) struct State {
     pub end: Offset,
     /// The same without no-op records at the end. Replies never depend on those.
     pub news_end: Offset,
+    /// The latest committed batches, from which the observer in this process reads.
     pub tail: Tail,
+    /// The metadata up to the high watermark. Snapshots are written from it.
     pub committed: Arc<Image>,
     pub last_append: Timestamp,
     /// Bytes that were appended since the latest snapshot.
@@ -125,19 +135,24 @@ pub(super) struct Shared {
     pub store: MetadataStore,
     pub clock: SharedClock,
     pub identity: LeaderIdentity,
+    /// The progress of the nodes that fetch this log, for DescribeQuorum.
     pub observers: Mutex<Observers>,
     /// Notified when a follower fetches again. That shows that it has received the previous response.
     pub observed: Notify,
+    /// The controller. It is locked for the length of one decision, but not for the flush.
     pub exclusive: Arc<tokio::sync::Mutex<ExclusiveController>>,
-    /// Held by the client command that may wait for `exclusive`. All others queue here, so that a broker's request waits for at most one of them.
+    /// Held by the client command that may wait for `exclusive`. All others queue here, so that a broker's request
+    /// waits for at most one of them.
     commands: tokio::sync::Mutex<()>,
     state: Mutex<State>,
+    /// The end of the flushed records. With a single voter, a record is committed as soon as it is flushed.
     pub high_watermark: watch::Sender<Offset>,
     /// The offset up to which observers were woken. No-op records alone seldom wake them.
     pub news: watch::Sender<Offset>,
     ended: watch::Sender<bool>,
     /// The thread that flushes the log. Wake it after an append.
     pub writer: OnceLock<Worker>,
+    /// Notified after each decision, for the task that waits for the first broker session.
     pub decided: Notify,
 }
 
@@ -152,7 +167,8 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// Becomes leader and finishes what an earlier controller may have left undone. Blocks on the disk; must be called within a tokio runtime.
+    /// Becomes leader and finishes what an earlier controller may have left undone. Blocks on the disk; must be called
+    /// within a tokio runtime.
     pub fn start(
         opened: Opened,
         identity: Identity,
@@ -181,6 +197,7 @@ impl Quorum {
         };
         let mut controller = Controller::new(settings, config.clone(), replay, (end, clock.uptime()));
         controller.passed(end - 1, store.epoch());
+        // A new cluster gets its bootstrap records here. They are flushed before any request is served.
         let records = controller.activation_records(&bootstrap);
         if !records.is_empty() {
             let level = level(&controller, &records);
@@ -285,16 +302,19 @@ impl State {
 }
 
 impl Shared {
+    /// Locks the state. Hold it only for a moment, and never during file access: readers of the log need it, too.
     pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
+    /// Refuses all further commands, and lets the flushing thread end.
     fn decide_nothing_more(&self) {
         self.lock().stopped = true;
         self.ended.send_replace(true);
         self.wake_writer();
     }
 
+    /// Wakes the thread that flushes the log. Before that thread is registered, this does nothing.
     pub fn wake_writer(&self) {
         if let Some(writer) = self.writer.get() {
             writer.wake();
@@ -315,7 +335,8 @@ impl Shared {
             state.news_end.min(end)
         };
         advance(&self.high_watermark, end);
-        // Wakes followers before the records that they need leave the memory. Otherwise they would have to load the whole image.
+        // Wakes followers before the records that they need leave the memory. Otherwise they would have to load the
+        // whole image.
         let slept_long = end - *self.news.borrow() > tail::RECORDS as Offset / 2;
         advance(&self.news, if slept_long { end } else { news_end });
     }
@@ -351,6 +372,7 @@ impl QuorumHandle {
         self.done(decided?).await
     }
 
+    /// Waits until the log is committed up to the end offset that the reply depends on.
     async fn done<R>(&self, (reply, end): (R, Offset)) -> Result<Done<R>, Undecided> {
         self.committed(end).await.map_err(|Stopped| Undecided::Stopped)?;
         Ok(Done { reply, offset: end - 1 })
@@ -365,6 +387,7 @@ impl QuorumHandle {
         self.judged(decided).await
     }
 
+    /// Waits for the commit like `done`. A command that has failed becomes a refusal with UNKNOWN_SERVER_ERROR.
     pub(super) async fn judged<R>(
         &self,
         decided: Result<(Result<R, Refusal>, Offset), Undecided>,
@@ -392,6 +415,7 @@ impl QuorumHandle {
         self.0.store.log().recovery_point()
     }
 
+    /// The current state of the quorum. This does not wait for a running decision.
     pub fn status(&self) -> QuorumStatus {
         let high_watermark = *self.0.high_watermark.borrow();
         let (news_end, commit_ms) = {
@@ -415,6 +439,7 @@ impl QuorumHandle {
         let _ = self.0.ended.subscribe().wait_for(|ended| *ended).await;
     }
 
+    /// Waits until the high watermark has reached `end`. Fails if the quorum stops before.
     async fn committed(&self, end: Offset) -> Result<(), Stopped> {
         let mut high_watermark = self.0.high_watermark.subscribe();
         loop {

@@ -1,4 +1,7 @@
 //! Requests of a broker to the controller, which is in the same process or on another node.
+//!
+//! `LocalChannel` calls the controller directly, and `RemoteController` sends the same requests over a connection. The
+//! code of a broker does not know which of the two it uses.
 
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
 use ottla_decisions::controller::{Controller, Moment, Refusal};
@@ -30,18 +33,24 @@ pub type ResponseFuture<'a, R> = Pin<Box<dyn Future<Output = Result<R, Unreachab
 
 /// Sends requests to the controller. If it refuses one, the response contains the error code.
 pub trait ControllerChannel: Send + Sync {
+    /// Registers the broker. The response has its new broker epoch.
     fn register(&self, request: BrokerRegistrationRequest) -> ResponseFuture<'_, BrokerRegistrationResponse>;
+    /// Keeps the broker's session alive, and asks for unfencing or a controlled shutdown.
     fn heartbeat(&self, request: BrokerHeartbeatRequest) -> ResponseFuture<'_, BrokerHeartbeatResponse>;
+    /// Proposes new ISRs for partitions that the broker leads.
     fn alter_partition(&self, request: AlterPartitionRequest) -> ResponseFuture<'_, AlterPartitionResponse>;
+    /// Reports in which log dirs the broker's replicas are (KIP-858).
     fn assign_replicas(&self, request: AssignReplicasToDirsRequest)
     -> ResponseFuture<'_, AssignReplicasToDirsResponse>;
+    /// Asks for a block of producer ids that no other broker gets (KIP-730).
     fn allocate_producer_ids(
         &self,
         request: AllocateProducerIdsRequest,
     ) -> ResponseFuture<'_, AllocateProducerIdsResponse>;
 }
 
-/// Sends requests to the controller in the same process. The lock on the log dir guarantees that no older incarnation of this broker is alive.
+/// Sends requests to the controller in the same process. The lock on the log dir guarantees that no older incarnation
+/// of this broker is alive.
 pub struct LocalChannel {
     quorum: QuorumHandle,
 }

@@ -22,6 +22,7 @@ pub struct ControllerPeer {
     open: Kept<Open>,
 }
 
+/// An open connection, with the response to the ApiVersions request that was sent first on it.
 struct Open {
     connection: Connection,
     served: Arc<Vec<ApiVersion>>,
@@ -54,6 +55,7 @@ impl ControllerPeer {
         self.open.get().map(|open| Arc::clone(&open.served))
     }
 
+    /// Sends a request to the controller at `address` and decodes the response. It is not repeated after an error.
     pub async fn ask<A: Message>(
         &mut self,
         address: &Address,
@@ -71,6 +73,8 @@ impl ControllerPeer {
         version: &Choice<'_>,
         request: &dyn AnyRequest,
     ) -> io::Result<AnyAnswer> {
+        // The connection is taken out, and put back only after a complete response. So an error or a cancelled call
+        // closes it, and no late response can be taken for that of the next request.
         let mut open = match self.open.take(address) {
             Some(open) => open,
             None => self.connect(address).await?,
@@ -81,6 +85,7 @@ impl ControllerPeer {
         Ok(answer)
     }
 
+    /// Connects, logs in if that is configured, and asks which APIs the controller supports.
     async fn connect(&self, address: &Address) -> io::Result<Open> {
         let mut connection = self.entrance.open(address, &self.client_id, self.patience).await?;
         let served = connection.versions(self.patience).await?.api_keys;

@@ -1,4 +1,5 @@
-//! Background work of a quorum: flushes, snapshots, no-op records, fencing of silent brokers, preferred leader elections.
+//! Background work of a quorum: flushes, snapshots, no-op records, fencing of silent brokers, preferred leader
+//! elections.
 
 use crate::quorum::active_controller::{QuorumHandle, Shared, Undecided};
 use crate::quorum::metadata_store::StoreError;
@@ -20,6 +21,7 @@ const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Sleep time if no broker session is about to end.
 const LONG_TIME: Duration = Duration::from_secs(3600);
 
+/// Starts the periodic tasks of the controller. The caller aborts them when the quorum stops.
 pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHandle<()>> {
     let mut tasks = vec![
         critical_task::spawn("fencing silent brokers", fence_silent(handle.clone())),
@@ -45,19 +47,24 @@ pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHan
 
 /// When a snapshot is written.
 struct SnapshotLimits {
+    /// `metadata.log.max.record.bytes.between.snapshots`.
     bytes: u64,
+    /// `metadata.log.max.snapshot.interval.ms`; 0 if time alone causes no snapshot.
     interval_ms: i64,
 }
 
-/// Flushes the log, writes snapshots, and adds no-op records. One thread does all of this, because an idle controller does little else.
+/// Flushes the log, writes snapshots, and adds no-op records. One thread does all of this, because an idle controller
+/// does little else.
 struct Writer {
     handle: QuorumHandle,
     limits: SnapshotLimits,
     /// Interval of no-op records (`metadata.max.idle.interval.ms`); zero for none.
     idle: Duration,
+    /// When a no-op record was last due.
     last_sign: Instant,
 }
 
+/// Starts the thread `metadata-log`. No decision is answered without it.
 pub(super) fn start_writer(handle: &QuorumHandle, config: &BrokerConfig) -> io::Result<()> {
     let mut writer = Writer {
         handle: handle.clone(),
@@ -89,7 +96,8 @@ impl Writer {
         if !self.idle.is_zero() && self.last_sign.elapsed() >= self.idle {
             self.last_sign = Instant::now();
             let sign = Outcome::of(vec![NoOpRecord::default().into()], ());
-            // If another decision is running, it writes records anyway, and no no-op record is needed. If the quorum has stopped, the check below notices it.
+            // If another decision is running, it writes records anyway, and no no-op record is needed. If the quorum
+            // has stopped, the check below notices it.
             if let Ok(exclusive) = shared.exclusive.clone().try_lock_owned() {
                 let _ = shared.decide(exclusive, |_, _| sign);
             }
@@ -115,6 +123,7 @@ impl Writer {
 }
 
 impl Shared {
+    /// Whether enough bytes were written since the last snapshot, or enough time has passed and there is anything new.
     fn snapshot_due(&self, limits: &SnapshotLimits) -> bool {
         let now = self.clock.uptime();
         let state = self.lock();
@@ -137,6 +146,7 @@ impl Shared {
     }
 }
 
+/// Fences brokers whose session has expired, one in each decision. It sleeps until the earliest session ends.
 async fn fence_silent(handle: QuorumHandle) {
     loop {
         let next = handle.0.exclusive.lock().await.controller.next_session_end();
@@ -158,6 +168,7 @@ async fn fence_silent(handle: QuorumHandle) {
     }
 }
 
+/// Applies the retention of the metadata log, once in each `CLEAN_INTERVAL`.
 async fn clean(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(CLEAN_INTERVAL).await;

@@ -1,7 +1,8 @@
 //! Runs the controller's decisions one after the other, in the order of the requests: decide, encode, apply, append.
 //!
-//! The cost grows with the size of a request. So decisions run on threads that may block, and do not hold locks that other tasks need briefly. Commands of
-//! clients wait in a queue of their own. So a broker's request waits for at most one of them, and brokers are not fenced because clients send many commands.
+//! The cost grows with the size of a request. So decisions run on threads that may block, and do not hold locks that
+//! other tasks need briefly. Commands of clients wait in a queue of their own. So a broker's request waits for at most
+//! one of them, and brokers are not fenced because clients send many commands.
 
 use crate::quorum::active_controller::{QuorumHandle, Shared, Stopped, Undecided};
 use crate::quorum::drafts::{Draft, Unwritable};
@@ -28,6 +29,7 @@ pub struct ExclusiveController {
 enum Failure {
     /// The records cannot be encoded. Nothing has changed.
     Unwritable(Unwritable),
+    /// The decision has panicked. Nothing has changed, because it could only read the controller.
     Judging,
     /// The append has failed. The controller and the log may differ, so the quorum must stop.
     Store(StoreError),
@@ -89,6 +91,9 @@ impl QuorumHandle {
 }
 
 impl Shared {
+    /// Runs a decision on the calling thread, and wakes the thread that flushes. The caller must not send the reply
+    /// before the log is committed up to the returned offset. That holds for a reply without records, too, because it
+    /// may depend on earlier decisions.
     pub fn decide<R>(
         &self,
         mut exclusive: OwnedMutexGuard<ExclusiveController>,
@@ -122,6 +127,8 @@ impl Shared {
         }
     }
 
+    /// Decides, encodes, applies and appends. All records are encoded before the first one is applied, so that a
+    /// command that cannot be written changes nothing.
     fn carry_out<R>(
         &self,
         exclusive: &mut ExclusiveController,
@@ -154,10 +161,11 @@ impl Shared {
         Ok(outcome.reply)
     }
 
+    /// Applies one batch to the controller and appends it to the log. It is not flushed yet.
     fn append(&self, controller: &mut Controller, draft: Draft, now: Timestamp) -> Result<(), StoreError> {
         let base_offset = controller.end();
-        // The records are applied before they are appended, so that contradicting records never reach the log. If this or the append fails, the quorum stops,
-        // and the applied state is never visible.
+        // The records are applied before they are appended, so that contradicting records never reach the log. If this
+        // or the append fails, the quorum stops, and the applied state is never visible.
         let applied = controller.apply(base_offset, self.store.epoch(), &draft.records);
         applied.map_err(|error| StoreError::contradiction(&error))?;
         let (appended_at, size) = self.store.append(&draft, now)?;

@@ -1,4 +1,5 @@
-//! Encodes records as batches of the metadata log. Records that cannot be written are detected here, before anything has changed.
+//! Encodes records as batches of the metadata log. Records that cannot be written are detected here, before anything
+//! has changed.
 
 use bytes::Bytes;
 use ottla_base::record::header::HEADER_SIZE;
@@ -42,10 +43,12 @@ impl From<TooLong> for Unwritable {
 #[derive(Default)]
 pub struct Draft {
     pub records: Vec<MetadataRecord>,
+    /// The encoded form of each entry of `records`, in the same order.
     pub values: Vec<Bytes>,
 }
 
-/// Distributes records over as few batches as possible, of at most `most_bytes` each. If `atomic` records do not fit into one batch, this fails.
+/// Distributes records over as few batches as possible, of at most `most_bytes` each. If `atomic` records do not fit
+/// into one batch, this fails.
 pub fn draft(
     records: Vec<MetadataRecord>,
     level: MetadataVersion,

@@ -1,6 +1,9 @@
 //! The files in `__cluster_metadata-0`: the log and its snapshots, and the deletion of old ones.
 //!
 //! All functions block.
+//!
+//! A snapshot has the whole metadata up to an offset, so the log before it can be deleted (KIP-630). The leader's store
+//! (`metadata_store.rs`) and the observer's store (`observer_store.rs`) both use this type.
 
 use crate::quorum::metadata_store::{StoreError, StoreSettings};
 use crate::quorum::snapshots;
@@ -50,7 +53,8 @@ impl MetadataFiles {
         Ok(remembered.max(snapshot).max(self.log.latest_epoch().unwrap_or(0)))
     }
 
-    /// Passes the entries from `from` on to `hand`, one batch at a time with its size, up to the batch that holds `until`.
+    /// Passes the entries from `from` on to `hand`, one batch at a time with its size, up to the batch that holds
+    /// `until`.
     pub fn walk(
         &self,
         from: Offset,
@@ -145,7 +149,8 @@ impl MetadataFiles {
         Ok(old.try_for_each(|old| snapshots::remove(&self.folder, old))?)
     }
 
-    /// Removes the oldest snapshots, as far as retention demands, and the log below the oldest remaining one. The latest snapshot always stays.
+    /// Removes the oldest snapshots, as far as retention demands, and the log below the oldest remaining one. The
+    /// latest snapshot always stays.
     pub fn clean(&self, now: Timestamp) -> Result<usize, StoreError> {
         let mut removed = 0;
         loop {
@@ -169,6 +174,8 @@ impl MetadataFiles {
         Ok(removed)
     }
 
+    /// Whether retention demands to remove the oldest snapshot: the log and all snapshots together are too large, or
+    /// its last record is too old.
     fn is_expendable(&self, all: &[SnapshotId], oldest: SnapshotId, now: Timestamp) -> bool {
         let snapshots: u64 = all.iter().map(|id| snapshots::size(&self.folder, *id)).sum();
         let bytes = i64::try_from(self.log.size().saturating_add(snapshots)).unwrap_or(i64::MAX);

@@ -1,4 +1,7 @@
 //! Opens the files of the metadata log and reads their content.
+//!
+//! The state is the latest snapshot that can be read, plus the records after it. Damage before that snapshot does no
+//! harm. Damage after it, or a gap between the two, is an error.
 
 use crate::quorum::metadata_files::MetadataFiles;
 use crate::quorum::metadata_store::{StoreError, StoreSettings};
@@ -55,6 +58,7 @@ impl Cluster {
         for entry in entries {
             match entry.control {
                 None => records.push(self.apply_value(entry.value, (entry.offset, entry.epoch), &entry.offset)?),
+                // Control records belong to the quorum and do not change the image, but their offsets count.
                 Some(kind) => {
                     if kind == Some(ControlType::KraftVoters) {
                         self.voters = Some(VoterSet(entry.value));
@@ -66,8 +70,8 @@ impl Cluster {
         Ok(records)
     }
 
-    /// Applies one record. A damaged one is skipped, because this may be the only copy of the metadata and the other records are still good. Records of a
-    /// later release are an error.
+    /// Applies one record. A damaged one is skipped, because this may be the only copy of the metadata and the other
+    /// records are still good. Records of a later release are an error.
     fn apply_value(
         &mut self,
         value: Bytes,
@@ -99,10 +103,12 @@ pub struct Loaded {
     pub cluster: Cluster,
     /// The offset at which the log continues after the snapshot.
     pub from: Offset,
+    /// Problems that did not prevent the opening. The caller logs them.
     pub warnings: Vec<String>,
 }
 
 impl Loaded {
+    /// Opens the folder, or creates it, and reads the latest usable snapshot. The log after it is not applied yet.
     pub fn open(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Loaded, StoreError> {
         let folder = place.folder.clone();
         std::fs::create_dir_all(&folder)?;
@@ -153,6 +159,7 @@ struct SnapshotSpan {
     latest: Option<SnapshotId>,
 }
 
+/// Opens the log, and checks that it continues the latest snapshot without damage or a gap.
 fn open_log(
     place: LogLocation,
     settings: &StoreSettings,
@@ -162,6 +169,7 @@ fn open_log(
 ) -> Result<Log, StoreError> {
     let from = latest.map_or(0, |id| id.end_offset);
     let how = OpenHow {
+        // The metadata log is always recovered from the snapshot on, whether the last stop was clean or not.
         clean: false,
         recovery_point: from,
         log_start: oldest.map_or(0, |oldest| oldest.end_offset),
@@ -181,8 +189,8 @@ fn open_log(
         let at = format_args!("{file} at byte {from}");
         return Err(StoreError::damage("the metadata log is damaged", at));
     }
-    // The snapshot was fetched from the leader, but the log was not replaced yet. Its records may never have been committed, so the log starts anew after the
-    // snapshot.
+    // The snapshot was fetched from the leader, but the log was not replaced yet. Its records may never have been
+    // committed, so the log starts anew after the snapshot.
     let overtaken = latest.is_some_and(|id| log.latest_epoch().is_some_and(|epoch| epoch < id.epoch));
     if log.end_offset() < from || overtaken {
         let begun = log.truncate_fully_and_start_at(from, now);

@@ -1,4 +1,7 @@
 //! Access to the cluster metadata, no matter whether this process leads the metadata log or follows another node.
+//!
+//! A reader subscribes to `news`, calls `read` until it returns no batches, and then waits for the next change.
+//! `observer.rs` does that.
 
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use ottla_decisions::metadata::{Image, MetadataRecord};
@@ -16,7 +19,8 @@ pub struct MetadataBatch {
 }
 
 impl MetadataBatch {
-    /// Whether the batch contains only no-op records, which an idle controller writes regularly. Control batches do not count.
+    /// Whether the batch contains only no-op records, which an idle controller writes regularly. Control batches do not
+    /// count.
     pub fn is_sign_of_life(&self) -> bool {
         let says_nothing = |record: &MetadataRecord| matches!(record, MetadataRecord::NoOp(_));
         !self.records.is_empty() && self.records.iter().all(says_nothing)
@@ -39,10 +43,11 @@ pub trait MetadataLog: Send + Sync {
     /// The kraft.version: 1 if the voters are in the log, 0 if they are in the configuration.
     fn kraft_version(&self) -> i16;
 
-    /// The high watermark that the quorum leader reported first; `None` before that. These records may still have to be fetched. An image that includes them
-    /// is up to date.
+    /// The high watermark that the quorum leader reported first; `None` before that. These records may still have to be
+    /// fetched. An image that includes them is up to date.
     fn first_end(&self) -> watch::Receiver<Option<Offset>>;
 
-    /// Changes when records are committed. No-op records alone are reported later, together with others. Closes when the log closes.
+    /// Changes when records are committed. No-op records alone are reported later, together with others. Closes when
+    /// the log closes.
     fn news(&self) -> watch::Receiver<Offset>;
 }

@@ -1,6 +1,10 @@
 //! The metadata log of a quorum with a single voter: opens, replays, appends and flushes it.
 //!
-//! All functions block. If a damaged log leaves anything uncertain, they return an error, because metadata must not be guessed.
+//! All functions block. If a damaged log leaves anything uncertain, they return an error, because metadata must not be
+//! guessed.
+//!
+//! `append` only reaches the page cache. Records count as committed after `flush`, which also moves the high watermark,
+//! because there is no other voter to wait for.
 
 use crate::quorum::drafts::{Draft, Unwritable, draft};
 use crate::quorum::metadata_files::MetadataFiles;
@@ -30,6 +34,7 @@ pub use ottla_decisions::raft::questions::TOPIC;
 #[derive(Debug)]
 pub struct StoreError {
     text: String,
+    /// Whether the cause is damaged files. See `is_damage`.
     damage: bool,
 }
 
@@ -82,7 +87,9 @@ pub struct StoreSettings {
     pub batch_bytes: u32,
     pub segment_bytes: u32,
     pub segment_ms: i64,
+    /// `metadata.max.retention.bytes`, for the log and its snapshots together; negative for no limit.
     pub retention_bytes: i64,
+    /// `metadata.max.retention.ms`; negative for no limit.
     pub retention_ms: i64,
     pub file_delete_delay_ms: i64,
     /// Voters from `controller.quorum.voters`. They count as long as the log itself contains no voters.
@@ -106,6 +113,8 @@ impl StoreSettings {
         }
     }
 
+    /// Settings for the underlying `Log`. Its own retention is off, because records may go only once a snapshot has
+    /// them.
     pub(super) fn for_log(&self) -> LogSettings {
         LogSettings {
             delete: false,
@@ -121,6 +130,7 @@ impl StoreSettings {
 pub struct MetadataStore {
     files: MetadataFiles,
     node_id: NodeId,
+    /// The leader epoch of this run: one more than any that the files knew at the start.
     epoch: LeaderEpoch,
     /// The voters in the log. Empty with kraft.version 0, where they are in the configuration.
     voters: OnceLock<Voters>,
@@ -186,8 +196,8 @@ impl MetadataStore {
         })
     }
 
-    /// Begins a new leader epoch. It is stored in `quorum-state` before the log contains it. The log also gets this node's current addresses, if they have
-    /// changed.
+    /// Begins a new leader epoch. It is stored in `quorum-state` before the log contains it. The log also gets this
+    /// node's current addresses, if they have changed.
     pub fn begin_epoch(&mut self, endpoints: &[Endpoint], now: Timestamp) -> Result<(), StoreError> {
         let mut is_news = self.log().end_offset() == 0;
         if let Some(known) = self.voters.get_mut()
@@ -223,7 +233,8 @@ impl MetadataStore {
         self.append_batch(&batch, now).map(|base| (base, batch.len()))
     }
 
-    /// Writes the only voter into the log (kraft.version 1), which cannot be undone. Returns the offset of the last record and the size of the batch.
+    /// Writes the only voter into the log (kraft.version 1), which cannot be undone. Returns the offset of the last
+    /// record and the size of the batch.
     pub fn upgrade_quorum(
         &self,
         (directory, endpoints): (Uuid, &[Endpoint]),
@@ -239,6 +250,7 @@ impl MetadataStore {
         }
     }
 
+    /// Appends a finished batch in this node's epoch, and returns its first offset.
     fn append_batch(&self, batch: &Bytes, now: Timestamp) -> Result<Offset, StoreError> {
         let appended = self.log().append(batch, &How::raft(self.epoch), now);
         appended
@@ -282,6 +294,8 @@ impl MetadataStore {
         self.voters(at).map_or(Uuid::ZERO, |voters| voters.directory)
     }
 
+    /// The voters, if their record is at or before this offset. So an upgrade that is not committed yet stays invisible
+    /// to callers that ask with the high watermark.
     fn voters(&self, at: Offset) -> Option<&Voters> {
         self.voters.get().filter(|voters| voters.since <= at)
     }
@@ -311,6 +325,7 @@ impl MetadataStore {
     }
 }
 
+/// The entry of this node in a voters record (KIP-853).
 fn this_voter(node_id: NodeId, directory: Uuid, endpoints: &[Endpoint]) -> voters_record::Voter {
     let endpoint = |endpoint: &Endpoint| voters_record::Endpoint {
         name: endpoint.listener.clone(),
@@ -352,6 +367,8 @@ fn check_voters(voters: Option<&VoterSet>, configured: &[NodeId], node_id: NodeI
     }))
 }
 
+/// The records in `bootstrap.checkpoint`, which formatting has left next to the metadata folder; none if there is no
+/// such file.
 fn bootstrap_records(folder: &Path) -> Result<Vec<MetadataRecord>, StoreError> {
     let Some(bytes) = folder.parent().map(snapshots::read_bootstrap).transpose()?.flatten() else {
         return Ok(Vec::new());

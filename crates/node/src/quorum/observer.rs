@@ -1,6 +1,7 @@
 //! Follows the metadata log and keeps this broker's image of the cluster.
 //!
-//! The listener handles changes before the new image is published. So a partition accepts writes before clients can learn that this broker leads it.
+//! The listener handles changes before the new image is published. So a partition accepts writes before clients can
+//! learn that this broker leads it.
 
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
 use arc_swap::ArcSwap;
@@ -15,13 +16,17 @@ use tokio::sync::watch;
 
 /// Handles changes of the cluster metadata. It may block on the disk if topics or partitions have changed.
 pub trait ImageListener: Send + Sync {
+    /// Called with the new image and its differences from the previous one. Calls never overlap, and the image is
+    /// published only after the call returns.
     fn on_change(&self, image: &Arc<Image>, changes: &Changes);
 }
 
 /// The current image of the cluster metadata.
 pub struct Published {
+    /// The image that requests see. The listener has handled all of its changes.
     image: ArcSwap<Image>,
     newest: ArcSwap<Image>,
+    /// The offset of `image`; -1 before the first one.
     applied: watch::Sender<Offset>,
 }
 
@@ -36,6 +41,7 @@ impl Default for Published {
 }
 
 impl Published {
+    /// The published image. This takes no lock, and the image never changes, so it can be kept for a whole request.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
@@ -50,13 +56,15 @@ impl Published {
         *self.applied.borrow()
     }
 
-    /// Waits until the image includes this offset. Returns `false` if the log closes before.
+    /// Waits until the image includes this offset. The wait does not end if the log closes, so a caller that must not
+    /// wait forever has to watch for that itself.
     pub async fn wait_for(&self, offset: Offset) -> bool {
         let mut applied = self.applied.subscribe();
         applied.wait_for(|applied| *applied >= offset).await.is_ok()
     }
 
-    /// Waits for an image in which `found` finds something, and returns that. `None` if the log closes before.
+    /// Waits for an image in which `found` finds something, and returns that. Like `wait_for`, this goes on waiting if
+    /// the log closes.
     pub async fn wait_until<T>(&self, found: impl Fn(&Image) -> Option<T>) -> Option<T> {
         let mut applied = self.applied.subscribe();
         loop {
@@ -68,6 +76,7 @@ impl Published {
         }
     }
 
+    /// The image is stored before its offset is announced, so that a task that was woken finds it.
     fn publish(&self, image: Arc<Image>) {
         let offset = image.offset;
         maybe_pause();
@@ -84,12 +93,14 @@ pub struct Observer {
 }
 
 impl Observer {
+    /// An observer with an empty image, which will read the log from its beginning or from a snapshot.
     pub fn new(log: Arc<dyn MetadataLog>) -> Observer {
         let replay = Replay::new(Image::default());
         Observer { log, replay }
     }
 
-    /// Applies everything that was committed when this node first heard from the quorum leader. `None` if the log closes before.
+    /// Applies everything that was committed when this node first heard from the quorum leader. `None` if the log
+    /// closes before.
     pub async fn catch_up(&mut self) -> Option<Arc<Image>> {
         let mut news = self.log.news();
         let mut end = self.log.first_end();
@@ -110,7 +121,8 @@ impl Observer {
         self.run_until(listener, &published, std::future::pending()).await;
     }
 
-    /// Follows the log until `over` completes. Returns `false` if the log has closed. The first call of the listener contains the whole cluster as changes.
+    /// Follows the log until `over` completes. Returns `false` if the log has closed. The first call of the listener
+    /// contains the whole cluster as changes.
     pub async fn run_until(
         &mut self,
         listener: Arc<dyn ImageListener>,
@@ -159,6 +171,8 @@ impl Observer {
     }
 }
 
+/// Lets the listener handle the changes, and then publishes the image. Changes of partitions are handled on a blocking
+/// thread, because they may delete or open logs.
 async fn act(listener: &Arc<dyn ImageListener>, published: &Published, image: Arc<Image>, changes: Changes) {
     published.newest.store(image.clone());
     let touches_disk = !changes.partitions.is_empty() || !changes.topics_deleted.is_empty();

@@ -1,7 +1,11 @@
 //! The local copy of the metadata log on a node that is not the quorum leader, with its snapshots.
 //!
-//! All functions block and must be called one at a time. Everything in this log can be fetched again, so a damaged log is deleted, and only snapshots and
-//! `quorum-state` are flushed.
+//! All functions block and must be called one at a time. Everything in this log can be fetched again, so a damaged log
+//! is deleted, and only snapshots and `quorum-state` are flushed.
+//!
+//! Fetched batches are appended at once, but applied only when the leader's high watermark has passed them (`commit`).
+//! Until then, a new leader may still have them truncated. A node that is too far behind fetches a snapshot in parts
+//! instead, which then replaces the log (KIP-630).
 
 use crate::quorum::metadata_files::MetadataFiles;
 use crate::quorum::metadata_loading::{Cluster, Loaded};
@@ -27,15 +31,19 @@ use std::sync::Arc;
 /// When a snapshot is written.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotLimits {
+    /// `metadata.log.max.record.bytes.between.snapshots`.
     pub bytes: u64,
+    /// `metadata.log.max.snapshot.interval.ms`; 0 if time alone causes no snapshot.
     pub interval_ms: i64,
 }
 
 impl SnapshotLimits {
+    /// Whether a snapshot is due, by size or by time, and would contain anything that the last one does not.
     fn reached(&self, progress: &Progress, now: Timestamp) -> bool {
         let late = self.interval_ms > 0 && now - progress.last_snapshot >= self.interval_ms;
         let due = progress.unsnapped_bytes >= self.bytes || late;
-        // A long metadata transaction may not have changed the image yet. Without a metadata version the cluster has no content yet.
+        // A long metadata transaction may not have changed the image yet. Without a metadata version the cluster has no
+        // content yet.
         let image = &progress.stable.image;
         due && image.offset >= progress.snapped && image.metadata_version().is_some()
     }
@@ -46,6 +54,7 @@ pub struct ObserverStore {
     files: MetadataFiles,
     limits: SnapshotLimits,
     progress: Mutex<Progress>,
+    /// The latest committed batches, from which the `Observer` of this node reads.
     tail: Mutex<Tail>,
     /// The voters at the log end. A new voter set is valid as soon as it is written, even before it is committed.
     voters: Mutex<Option<VoterSet>>,
@@ -54,8 +63,10 @@ pub struct ObserverStore {
 /// State after applying the committed records.
 struct Progress {
     cluster: Cluster,
+    /// The first offset that is not applied yet.
     next: Offset,
     stable: Stable,
+    /// The snapshot that is being fetched, if any.
     part: Option<Part>,
     /// Bytes that were committed since the latest snapshot.
     unsnapped_bytes: u64,
@@ -64,11 +75,13 @@ struct Progress {
     snapped: Offset,
 }
 
-/// The cluster after a batch that leaves no metadata transaction open.
+/// The cluster after a batch that leaves no metadata transaction open. Only such a state may be written as a snapshot,
+/// because an open transaction may still be aborted.
 #[derive(Clone)]
 struct Stable {
     image: Arc<Image>,
     voters: Option<VoterSet>,
+    /// Timestamp of the last record in this state; -1 if it is unknown.
     written: Timestamp,
 }
 
@@ -76,11 +89,13 @@ struct Stable {
 #[derive(Debug)]
 pub enum Installed {
     Yes,
+    /// The file was deleted, and the snapshot has to be fetched again.
     Damaged(StoreError),
 }
 
 impl ObserverStore {
-    /// Opens the log, or creates it. Also returns warnings.
+    /// Opens the log, or creates it. If it is damaged, it is deleted with all snapshots, and will be fetched again.
+    /// Also returns warnings for the caller to log.
     pub fn open(
         place: LogLocation,
         settings: StoreSettings,
@@ -101,6 +116,8 @@ impl ObserverStore {
         }
     }
 
+    /// Opens the files without repairing them. The records after the snapshot are not applied here, because this node
+    /// does not know yet which of them are committed.
     fn open_as_it_is(
         place: LogLocation,
         settings: StoreSettings,
@@ -164,15 +181,18 @@ impl ObserverStore {
         self.files.latest_snapshot().map_or(0, |id| id.end_offset)
     }
 
+    /// 1 if the log or its snapshot has a voters record, else 0. That record need not be committed.
     pub fn kraft_version(&self) -> i16 {
         i16::from(self.voters.lock().is_some())
     }
 
+    /// The committed batches from `from` on, or the whole image if they are no longer in memory. This reads no file.
     pub fn read(&self, from: Offset) -> MetadataRead {
         self.tail.lock().read(from)
     }
 
-    /// Stores leader and epoch before they are used, so that this node does not follow a leader of an older epoch after a restart.
+    /// Stores leader and epoch before they are used, so that this node does not follow a leader of an older epoch after
+    /// a restart.
     pub fn remember_leader(&self, leader: Option<NodeId>, epoch: LeaderEpoch) -> io::Result<()> {
         let listed = (self.kraft_version() == 0).then(|| self.files.settings.static_voters.clone());
         let state = QuorumState::led_by(leader.unwrap_or(-1), epoch, listed);
@@ -196,6 +216,8 @@ impl ObserverStore {
         let progress = self.progress.lock();
         let cut = self.files.log.truncate_to(to, now);
         cut.map_err(|error| StoreError::new("cannot cut the metadata log", error.message))?;
+        // The removed records may have changed the voters. So the committed set is restored, and the rest of the log is
+        // searched again.
         self.voters.lock().clone_from(&progress.cluster.voters);
         self.look_for_voters(progress.next)
     }
@@ -268,6 +290,7 @@ impl ObserverStore {
         }
     }
 
+    /// Deletes the snapshot that is being fetched, if there is one.
     pub fn drop_snapshot(&self) -> io::Result<()> {
         self.progress.lock().part.take().map_or(Ok(()), Part::drop_file)
     }
@@ -303,6 +326,7 @@ impl ObserverStore {
         Ok(Installed::Yes)
     }
 
+    /// A cheap check without file access, so that the caller starts a blocking task only when it is needed.
     pub fn snapshot_is_due(&self, now: Timestamp) -> bool {
         self.limits.reached(&self.progress.lock(), now)
     }
@@ -326,6 +350,7 @@ impl ObserverStore {
         self.files.take_snapshot(&stable.image, &head, now).map(|()| true)
     }
 
+    /// Applies retention to the snapshots and the log. Returns the number of removed snapshots.
     pub fn clean(&self, now: Timestamp) -> Result<usize, StoreError> {
         self.files.clean(now)
     }

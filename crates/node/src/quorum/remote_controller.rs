@@ -1,4 +1,10 @@
 //! Sends requests to a controller in another process: those of this broker, and those of clients, which it forwards.
+//!
+//! A connection carries one request at a time. So there are four of them (`Lane`), and a slow request of a client
+//! cannot delay a heartbeat or an ISR change.
+//!
+//! A client's request is wrapped in an Envelope (KIP-590), and retried until a controller accepts it or the time is up.
+//! The broker's own requests are sent once; their callers retry.
 
 use crate::quorum::controller_channel::{ControllerChannel, ResponseFuture, Unreachable};
 use crate::quorum::controller_peer::ControllerPeer;
@@ -57,9 +63,12 @@ const LAST_CHANCE: Duration = Duration::from_millis(500);
 pub struct RemoteController {
     /// For registration and heartbeats, which must not wait for other requests.
     life: Lane,
+    /// For AlterPartition, AssignReplicasToDirs and AllocateProducerIds.
     partitions: Lane,
+    /// For the requests of clients, and for the creation of internal topics.
     forwarding: Lane,
-    /// For large requests. Even clients without any permissions can send them, and other requests must not wait behind them.
+    /// For large requests. Even clients without any permissions can send them, and other requests must not wait behind
+    /// them.
     large: Lane,
     /// APIs that the controller supports; `None` before its first response.
     served: Arc<ArcSwapOption<Vec<ApiVersion>>>,
@@ -71,13 +80,16 @@ pub struct RemoteController {
 pub enum NotForwarded {
     /// The error for the client.
     Error(ErrorCode),
-    /// The controller does not support the request version that this broker has offered. The client must reconnect to learn the current versions.
+    /// The controller does not support the request version that this broker has offered. The client must reconnect to
+    /// learn the current versions.
     Outdated,
 }
 
 /// The client whose request is forwarded.
 pub struct Asker<'a> {
+    /// The controller authorizes the request for this principal and `address`, not for the forwarding broker.
     pub principal: &'a Principal,
+    /// The version in which the request is encoded, and in which the response comes back.
     pub version: i16,
     pub correlation_id: i32,
     pub client_id: Option<&'a CompactString>,
@@ -120,6 +132,8 @@ impl RemoteController {
         self.carry(request, asker).await?.read().map_err(unreadable)
     }
 
+    /// Wraps the request in an Envelope, and sends it until a controller accepts it. Returns the inner response
+    /// undecoded.
     async fn carry(&self, request: &dyn AnyRequest, asker: &Asker<'_>) -> Result<AnyAnswer, NotForwarded> {
         let prefix = Prefix {
             key: request.key(),
@@ -175,7 +189,8 @@ impl RemoteController {
         leader.as_ref().map(|leader| (leader.id, leader.epoch))
     }
 
-    /// The versions of an API that both this broker and the controller support. Before the controller's first response, all of this broker's versions.
+    /// The versions of an API that both this broker and the controller support. Before the controller's first response,
+    /// all of this broker's versions.
     pub fn common_versions(&self, key: i16, (min, max): (i16, i16)) -> Option<(i16, i16)> {
         let served = self.served.load();
         let Some(served) = served.as_ref() else {
@@ -187,6 +202,7 @@ impl RemoteController {
     }
 }
 
+/// Takes the response to the client's request out of the controller's EnvelopeResponse.
 fn open_envelope(envelope: EnvelopeResponse, prefix: Prefix) -> Result<AnyAnswer, NotForwarded> {
     let answer = AnyAnswer::open(envelope.response_data.unwrap_or_default(), prefix).map_err(unreadable)?;
     answer.ok_or(NotForwarded::Error(ErrorCode::UnknownServerError))
@@ -203,11 +219,13 @@ struct Lane {
     /// Time limit for a request, including the connection setup.
     patience: Duration,
     leader: watch::Receiver<Option<Leader>>,
-    /// Counts how often a connection was found dead while a new one worked. Older connections of other lanes may be dead, too, and are replaced.
+    /// Counts how often a connection was found dead while a new one worked. Older connections of other lanes may be
+    /// dead, too, and are replaced.
     deaths: Arc<watch::Sender<u64>>,
     place: Mutex<LaneState>,
 }
 
+/// The connection of a lane. Its lock is held for a whole request, so requests take turns.
 struct LaneState {
     peer: ControllerPeer,
     /// The controller that got the last request, and the value of `deaths` at that time.
@@ -222,11 +240,13 @@ impl Lane {
         self.exchange(request).await?.read().map_err(io::Error::other)
     }
 
+    /// Waits until the lane is free, and sends the request to the current leader. Fails if no leader is known.
     async fn exchange(&self, request: &dyn AnyRequest) -> io::Result<AnyAnswer> {
         let place = &mut *self.place.lock().await;
         let leader = self.leader.borrow().clone().ok_or(io::ErrorKind::NotConnected)?;
         let mut deaths = self.deaths.subscribe();
         let asked = Some((leader.clone(), *deaths.borrow_and_update()));
+        // The connection is replaced if the leader has changed, or if another lane has found its own connection dead.
         if place.asked != asked {
             place.peer.close();
             place.asked = asked;
@@ -249,6 +269,8 @@ impl Lane {
             place.unanswered |= error.kind() == io::ErrorKind::TimedOut;
         }
         let answer = answered?;
+        // A new connection works after the previous one timed out. So the controller is alive, and the old connection
+        // was dead.
         if std::mem::take(&mut place.unanswered) {
             self.deaths.send_modify(|deaths| *deaths += 1);
             place.asked = Some((leader, *self.deaths.borrow()));
@@ -258,6 +280,7 @@ impl Lane {
     }
 }
 
+/// The highest version of the request that both this broker and the controller support.
 fn newest_version(request: &dyn AnyRequest, served: &[ApiVersion]) -> io::Result<i16> {
     let common = highest_common(served, request.key(), request.versions());
     common.ok_or_else(|| {
@@ -270,6 +293,7 @@ fn newest_version(request: &dyn AnyRequest, served: &[ApiVersion]) -> io::Result
 }
 
 impl RemoteController {
+    /// Sends one of this broker's own requests. Every failure becomes `Unreachable`, and its cause is only logged.
     async fn ask<Q: Message, A: Message>(&self, lane: &Lane, request: Q) -> Result<A, Unreachable> {
         lane.call(&request).await.map_err(|error| {
             debug!("the controller did not answer (API key {}): {error}", Q::KEY);

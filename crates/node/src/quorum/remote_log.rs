@@ -1,7 +1,11 @@
-//! The metadata log of a broker whose controllers run in other processes. It is fetched from the quorum leader, stored as a Kafka broker stores it, and read
-//! by this broker's observer.
+//! The metadata log of a broker whose controllers run in other processes. It is fetched from the quorum leader, stored
+//! as a Kafka broker stores it, and read by this broker's observer.
 //!
-//! `raft::follow` decides, this task does the I/O. It ends with an error if this release does not understand the log, because metadata must not be guessed.
+//! `raft::follow` decides, this task does the I/O. It ends with an error if this release does not understand the log,
+//! because metadata must not be guessed.
+//!
+//! In Kafka's terms this broker is an observer of the quorum (KIP-595): it fetches like a follower, but has no vote.
+//! Each round asks the `Follower` for the next request, sends it, and carries out the `Effect`s that the response has.
 
 use crate::quorum::controller_peer::ControllerPeer;
 use crate::quorum::leader::Leader;
@@ -28,7 +32,8 @@ use tokio::sync::watch;
 
 /// How often old snapshots are searched and deleted.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
-/// Appends up to this size are written directly. They only reach the page cache, which costs less than waking a blocking thread.
+/// Appends up to this size are written directly. They only reach the page cache, which costs less than waking a
+/// blocking thread.
 const SMALL_APPEND: usize = 4096;
 /// Maximum number of warnings that are remembered, so that none is repeated.
 const COMPLAINTS: usize = 100;
@@ -36,7 +41,9 @@ const COMPLAINTS: usize = 100;
 /// How this broker follows its controllers.
 #[derive(Clone, Debug)]
 pub struct RemoteSettings {
+    /// How to connect and log in to controllers.
     entrance: Entrance,
+    /// The settings of `Follower`: where the controllers are, and how long to wait for them.
     rules: Rules,
     store: StoreSettings,
     snapshots: SnapshotLimits,
@@ -57,7 +64,8 @@ impl RemoteSettings {
                     node_id: config.node_id,
                     cluster_id: cluster_id.into(),
                     directory: metadata_directory,
-                    // Long enough that an idle cluster sends few requests, but well below the fetch timeout, after which the leader counts as gone.
+                    // Long enough that an idle cluster sends few requests, but well below the fetch timeout, after
+                    // which the leader counts as gone.
                     max_wait_ms: patience / 2,
                     fetch_bytes: config.controller_quorum_fetch_max_bytes(),
                     snapshot_bytes: config.controller_quorum_fetch_snapshot_max_bytes(),
@@ -81,8 +89,10 @@ impl RemoteSettings {
 struct Shared {
     store: Arc<ObserverStore>,
     high_watermark: watch::Receiver<Offset>,
+    /// The first high watermark that a leader has reported. The start of the node waits until it is reached.
     first_told: watch::Receiver<Option<Offset>>,
     leader: watch::Receiver<Option<Leader>>,
+    /// Set if the task has ended with an error. The node cannot go on then.
     failure: watch::Receiver<Option<Arc<StoreError>>>,
 }
 
@@ -139,7 +149,8 @@ pub struct RemoteLog {
 }
 
 impl RemoteLog {
-    /// Opens the local log and begins to follow the quorum leader. Blocks on the disk; must be called within a tokio runtime.
+    /// Opens the local log and begins to follow the quorum leader. Blocks on the disk; must be called within a tokio
+    /// runtime.
     pub fn start(place: LogLocation, settings: RemoteSettings, clock: SharedClock) -> Result<RemoteLog, StoreError> {
         let RemoteSettings {
             entrance,
@@ -226,11 +237,14 @@ struct Following {
     leader: watch::Sender<Option<Leader>>,
     /// Warnings that were logged since the last useful response.
     complaints: HashSet<String>,
+    /// The running job that writes a snapshot or removes old ones, if any.
     upkeep: Option<JoinHandle<()>>,
     last_clean: Instant,
 }
 
 impl Following {
+    /// Follows the leader until `stop` changes. A request that fails is retried. An error of the local files, or a log
+    /// that this release does not understand, ends the task.
     async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), StoreError> {
         loop {
             let step = match self.follower.next(self.now(), &*self.store) {
@@ -265,6 +279,7 @@ impl Following {
         i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
+    /// Sends Fetch or FetchSnapshot to a controller. The error is a sentence for the log.
     async fn ask(&mut self, address: Address, question: Question) -> Result<Answer, String> {
         let versions = |served: &[ApiVersion]| {
             Versions::common(served).ok_or_else(|| {
@@ -288,6 +303,8 @@ impl Following {
         })
     }
 
+    /// Logs a warning unless it was logged before. While the controller is away, the same failure recurs with each
+    /// retry.
     fn complain(&mut self, complaint: String) {
         if self.complaints.len() < COMPLAINTS && !self.complaints.contains(&complaint) {
             tracing::warn!("{complaint}");
@@ -295,6 +312,7 @@ impl Following {
         }
     }
 
+    /// Lets the `Follower` interpret a response, and carries out the effects in their order.
     async fn take_in(&mut self, answer: Answer) -> Result<(), StoreError> {
         let effects = self.follower.answered(self.now(), answer, &*self.store);
         let effects = effects.map_err(|fatal| StoreError::new("the metadata log cannot go on", fatal))?;
@@ -317,7 +335,7 @@ impl Following {
         Ok(())
     }
 
-    /// `committed` is the new high watermark, if the same response contains it.
+    /// Carries out one effect on the store. `committed` is the new high watermark, if the same response contains it.
     async fn carry_out(&mut self, effect: Effect, committed: Option<Offset>) -> Result<(), StoreError> {
         match effect {
             Effect::Warn(complaint) => self.complain(complaint),
@@ -367,6 +385,7 @@ impl Following {
             }
             Effect::SnapshotDropped(_) => self.blocking(|store, _| Ok(store.drop_snapshot()?)).await?,
             Effect::SnapshotComplete(id) => {
+                // A running job could otherwise write or delete snapshots while this one replaces them all.
                 self.finish_upkeep().await;
                 match self.blocking(move |store, now| store.install_snapshot(id, now)).await? {
                     Installed::Yes => {
@@ -384,6 +403,7 @@ impl Following {
         Ok(())
     }
 
+    /// Runs `act` on a blocking thread and waits for it, so that the calls of the store keep their order.
     async fn blocking<T: Send + 'static>(
         &self,
         act: impl FnOnce(&ObserverStore, Timestamp) -> Result<T, StoreError> + Send + 'static,
@@ -408,7 +428,8 @@ impl Following {
         }
         let (store, clock) = (self.store.clone(), self.clock.clone());
         self.upkeep = Some(system::spawn_blocking(move || {
-            // Without the snapshot, the next start takes longer and the log uses more space. Nothing else depends on it.
+            // Without the snapshot, the next start takes longer and the log uses more space. Nothing else depends on
+            // it.
             if let Err(error) = store.snapshot_if_due(clock.now()) {
                 tracing::warn!("No snapshot of the metadata could be taken: {error}");
             }
@@ -418,6 +439,7 @@ impl Following {
         }));
     }
 
+    /// Waits until the job that writes or removes snapshots has ended, if one is running.
     async fn finish_upkeep(&mut self) {
         if let Some(upkeep) = self.upkeep.take() {
             // Errors of this job were logged already.

@@ -28,6 +28,7 @@ const LIVELY_MS: i64 = 3_000;
 pub struct FollowerFetch {
     /// Negative if the sender is not a replica.
     pub replica_id: NodeId,
+    /// Id of the follower's metadata log dir. It tells apart two disks that had the same node id (KIP-853).
     pub directory: Uuid,
     /// Leader epoch according to the follower.
     pub leader_epoch: LeaderEpoch,
@@ -58,6 +59,7 @@ pub struct Served {
 /// A part of a snapshot file.
 #[derive(Debug)]
 pub struct SnapshotPart {
+    /// Size of the whole snapshot in bytes, from which the follower sees when it is complete.
     pub size: i64,
     pub range: FileRange,
 }
@@ -91,11 +93,13 @@ impl QuorumHandle {
         endpoints.find(|endpoint| endpoint.listener == listener)
     }
 
+    /// The advertised endpoints of this controller. The first one is the listener that controllers use among
+    /// themselves.
     pub fn endpoints(&self) -> &[Endpoint] {
         &self.0.identity.endpoints
     }
 
-    /// Checks the leader epoch of a request.
+    /// Checks that a request names the current leader epoch, and that the quorum still runs.
     pub fn check_epoch(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         let known = self.0.store.epoch();
         match epoch.cmp(&known) {
@@ -106,6 +110,7 @@ impl QuorumHandle {
         }
     }
 
+    /// The first offset in the log. Older records exist only in snapshots.
     pub fn log_start(&self) -> Offset {
         self.0.store.log().log_start()
     }
@@ -130,6 +135,7 @@ impl QuorumHandle {
         })
     }
 
+    /// Remembers how far a follower has come, for DescribeQuorum and for `tell_followers`.
     fn note_progress(&self, fetch: &FollowerFetch) -> Result<(), ErrorCode> {
         if fetch.replica_id < 0 {
             return Ok(());
@@ -150,7 +156,8 @@ impl QuorumHandle {
         Ok(())
     }
 
-    /// Waits until all followers have the latest decisions, but not longer than `patience`. After this leader stops, no other node can send them.
+    /// Waits until all followers have the latest decisions, but not longer than `patience`. After this leader stops, no
+    /// other node can send them.
     pub async fn tell_followers(&self, patience: Duration) {
         let told = async {
             loop {
@@ -216,6 +223,7 @@ impl QuorumHandle {
     }
 }
 
+/// The committed batches from the follower's offset on; `None` if it has them all.
 fn read(store: &MetadataStore, fetch: &FollowerFetch, high_watermark: Offset) -> Result<Option<FileRange>, ErrorCode> {
     // Records that are not flushed are not sent. A follower with more records than this was told to truncate before.
     if fetch.offset >= high_watermark {
@@ -247,6 +255,7 @@ fn astray(store: &MetadataStore, fetch: &FollowerFetch) -> Option<Next> {
     if offset == 0 && log_start == 0 {
         return None;
     }
+    // The records that the follower needs, or those that its log could be compared with, have been deleted.
     let earliest = store.earliest_snapshot();
     if let Some(earliest) = earliest
         && (offset < log_start || (offset == log_start && epoch != earliest.epoch) || epoch < earliest.epoch)

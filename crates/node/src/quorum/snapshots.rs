@@ -1,6 +1,9 @@
 //! The small files next to the metadata log: snapshots, `quorum-state` and `bootstrap.checkpoint`.
 //!
-//! Each file is written under a temporary name, flushed and renamed, so that a crash leaves either the old one or the new one.
+//! Each file is written under a temporary name, flushed and renamed, so that a crash leaves either the old one or the
+//! new one.
+//!
+//! The calls of `crash_point::reached` mark the steps at which tests interrupt this code.
 
 use ottla_base::system;
 use ottla_base::system::crash_point;
@@ -13,7 +16,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// The file with the latest epoch that this node knows, and the leader of that epoch.
 const QUORUM_STATE: &str = "quorum-state";
+/// The file with the first records of a new cluster. It is in the log dir itself, not in the folder of the metadata
+/// log.
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Larger files are refused. None of these files ever comes close to this size.
 const LARGEST_FILE: u64 = 1 << 31;
@@ -35,6 +41,7 @@ pub fn find(folder: &Path) -> io::Result<BTreeSet<SnapshotId>> {
     Ok(found)
 }
 
+/// Reads a whole snapshot into memory, without checking its content.
 pub fn read(folder: &Path, id: SnapshotId) -> io::Result<Vec<u8>> {
     read_file(&folder.join(id.file_name()))
 }
@@ -54,6 +61,7 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
+/// Writes a complete snapshot. It is on the disk when this returns.
 pub fn write(folder: &Path, id: SnapshotId, bytes: &[u8]) -> io::Result<()> {
     let mut part = Part::begin(folder, id)?;
     part.extend(bytes)?;
@@ -69,6 +77,7 @@ pub struct Part {
 }
 
 impl Part {
+    /// Creates the `.part` file. The remains of an earlier attempt for the same snapshot are overwritten.
     pub fn begin(folder: &Path, id: SnapshotId) -> io::Result<Part> {
         let path = folder.join(format!("{}.part", id.file_name()));
         crash_point::reached();
@@ -77,10 +86,12 @@ impl Part {
         Ok(Part { id, file, path, length })
     }
 
+    /// The number of bytes so far, which is the position at which the next piece must begin.
     pub fn length(&self) -> i64 {
         self.length
     }
 
+    /// Appends a piece. Nothing is flushed before `finish`.
     pub fn extend(&mut self, bytes: &[u8]) -> io::Result<()> {
         crash_point::reached_before_writing(|| (&self.file).write_all(half(bytes)))?;
         self.file.write_all(bytes)?;
@@ -88,6 +99,7 @@ impl Part {
         Ok(())
     }
 
+    /// Reads back what was written, so that a fetched snapshot can be checked before `finish` makes it count.
     pub fn read(&self) -> io::Result<Vec<u8>> {
         read_file(&self.path)
     }
@@ -107,13 +119,15 @@ impl Part {
         sync(folder)
     }
 
+    /// Gives up the snapshot and deletes its `.part` file.
     pub fn drop_file(self) -> io::Result<()> {
         crash_point::reached();
         fs::remove_file(&self.path)
     }
 }
 
-/// Deletes everything that can be fetched from the quorum leader again. `quorum-state` stays, because it holds this node's latest epoch and vote.
+/// Deletes everything that can be fetched from the quorum leader again. `quorum-state` stays, because it holds this
+/// node's latest epoch and vote.
 pub fn throw_away_log(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -130,6 +144,7 @@ pub fn remove(folder: &Path, id: SnapshotId) -> io::Result<()> {
     fs::remove_file(folder.join(id.file_name()))
 }
 
+/// Size of a snapshot in bytes; 0 if the file cannot be accessed.
 pub fn size(folder: &Path, id: SnapshotId) -> u64 {
     fs::metadata(folder.join(id.file_name())).map_or(0, |metadata| metadata.len())
 }
@@ -143,6 +158,7 @@ pub fn read_quorum_state(folder: &Path) -> io::Result<Option<QuorumState>> {
     }
 }
 
+/// Replaces `quorum-state`, which has the latest epoch and its leader. It is on the disk when this returns.
 pub fn write_quorum_state(folder: &Path, state: &QuorumState) -> io::Result<()> {
     let part = folder.join(format!("{QUORUM_STATE}.tmp"));
     crash_point::reached();

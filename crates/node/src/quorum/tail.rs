@@ -13,8 +13,10 @@ pub const RECORDS: usize = 1_000;
 #[derive(Default)]
 pub struct Tail {
     batches: VecDeque<Arc<MetadataBatch>>,
+    /// Number of records in `batches`.
     records: usize,
-    /// The image after a batch that leaves no metadata transaction open, so that a follower that starts with it misses no record.
+    /// The image after a batch that leaves no metadata transaction open, so that a follower that starts with it misses
+    /// no record.
     image: Option<Arc<Image>>,
 }
 
@@ -52,6 +54,8 @@ impl Tail {
         }
     }
 
+    /// The batches from the one that contains `from` on. If that one has been dropped, the reader gets the image
+    /// instead, and continues after it with its next read.
     pub fn read(&self, from: Offset) -> MetadataRead {
         let Some(image) = &self.image else {
             return MetadataRead::Batches(Vec::new());

@@ -24,7 +24,8 @@ fn sign_of_life(_: &Controller, _: &mut Moment<'_>) -> Outcome<()> {
 async fn a_new_cluster_starts_with_the_same_metadata_records_as_in_kafka() {
     let folder = Folder::formatted();
     let quorum = folder.start(&[]);
-    // The first batch has LEADER_CHANGE, KRAFT_VERSION and KRAFT_VOTERS. Then follow a transaction's begin, two features, `min.insync.replicas`, and its end.
+    // The first batch has LEADER_CHANGE, KRAFT_VERSION and KRAFT_VOTERS. Then follow a transaction's begin, two
+    // features, `min.insync.replicas`, and its end.
     assert_eq!(quorum.handle().status().high_watermark, 8);
     assert_eq!(quorum.handle().status().kraft_version, 1);
     quorum.stop().await.unwrap();
