@@ -1,4 +1,6 @@
 //! AddOffsetsToTxn (key 25, v0–4): adds a group to a transaction before its offsets are committed there.
+//!
+//! The client needs Write on the transactional id and Read on the group.
 
 use crate::handling::creatable::image_with;
 use crate::handling::transactional_ids::as_known;
@@ -11,6 +13,7 @@ use ottla_schema::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use ottla_schema::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
 use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 
+/// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 
 pub async fn handle(

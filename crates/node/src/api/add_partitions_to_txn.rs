@@ -1,7 +1,9 @@
 //! AddPartitionsToTxn (key 24, v0–5): adds partitions to a transaction before it writes to them.
 //!
-//! Up to v3, a producer sends this for its own transaction. From v4 on, brokers send it for many transactions at once, and may ask only whether the
-//! partitions belong to them (KIP-890).
+//! Up to v3, a producer sends this for its own transaction. From v4 on, brokers send it for many transactions at once,
+//! and may ask only whether the partitions belong to them (KIP-890).
+//!
+//! A producer needs Write on the transactional id and on each topic. A broker needs ClusterAction.
 
 use crate::coordinator::transactions::{failed, refused};
 use crate::handling::transactional_ids::as_known;
@@ -24,6 +26,7 @@ use std::sync::Arc;
 
 /// First version that brokers send instead of producers.
 const FIRST_OF_BROKERS: i16 = 4;
+/// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 /// Maximum number of transactions that are handled at the same time.
 const MOST_AT_ONCE: usize = 100;

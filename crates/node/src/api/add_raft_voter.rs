@@ -62,6 +62,7 @@ fn why_not(quorum: &QuorumHandle, request: &AddRaftVoterRequest) -> Refusal {
     }
 }
 
+/// The refusal if the new voter has no endpoint for the listener that controllers use among themselves.
 fn without_default_listener(quorum: &QuorumHandle, told: &[Listener]) -> Option<Refusal> {
     if quorum_requests::has_default_listener(quorum, told.iter().map(|listener| &listener.name)) {
         return None;

@@ -1,4 +1,7 @@
 //! AllocateProducerIds (key 67, v0): assigns a block of producer ids to a broker (KIP-730).
+//!
+//! The end of the block is written to the metadata log before the response is sent, so no id is given out twice.
+//! `coordinator/producer_ids.rs` hands the ids on to producers.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;

@@ -1,4 +1,7 @@
 //! AlterClientQuotas (key 49, v0–1): changes the quotas of users, client ids and addresses (KIP-546).
+//!
+//! The quotas are stored in the metadata log. Each broker applies them as soon as they are in its image
+//! (`session/throttle.rs`).
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};

@@ -1,4 +1,9 @@
-//! AlterConfigs (key 33, v0–2): replaces all configs of a resource. Configs that the request does not contain return to their defaults.
+//! AlterConfigs (key 33, v0–2): replaces all configs of a resource. Configs that the request does not contain return to
+//! their defaults.
+//!
+//! A broker first checks changes of its own configs, because only it can tell whether it could use them, for example a
+//! new key store. Changes that pass go on to the controller, which stores them. `handling/altering.rs` puts the results
+//! of both together.
 
 use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
@@ -63,6 +68,7 @@ fn encode(
     }
 }
 
+/// Decides whether one resource goes on to the controller, or is refused by this broker.
 fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> Verdict {
     let changes: Vec<Change> = resource
         .configs
@@ -94,6 +100,7 @@ fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> 
 }
 
 impl Controlled for AlterConfigsRequest {
+    /// The controller checks AlterConfigs for each resource.
     const NEEDS: Option<resource::Operation> = None;
 
     fn decide(

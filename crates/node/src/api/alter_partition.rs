@@ -1,4 +1,8 @@
-//! AlterPartition (key 56, v2–3): the leader of partitions reports changes of their in-sync replicas (KIP-497, KIP-903).
+//! AlterPartition (key 56, v2–3): the leader of partitions reports changes of their in-sync replicas (KIP-497,
+//! KIP-903).
+//!
+//! The request names the leader epoch and the partition epoch on which each new ISR is based, so that the controller
+//! can refuse an outdated one. `chores/isr.rs` is the sending side.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;

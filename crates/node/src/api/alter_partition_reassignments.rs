@@ -1,4 +1,8 @@
-//! AlterPartitionReassignments (key 45, v0–1): starts to move partitions to other brokers, or cancels such a move (KIP-455).
+//! AlterPartitionReassignments (key 45, v0–1): starts to move partitions to other brokers, or cancels such a move
+//! (KIP-455).
+//!
+//! The response only says that the controller has recorded the new assignment. The records are copied afterwards, and
+//! ListPartitionReassignments shows which moves are still going on.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};

@@ -1,4 +1,7 @@
 //! AlterReplicaLogDirs (key 34, v1–2): moves partitions to other log dirs of this broker (KIP-113).
+//!
+//! The response only says that the move has begun. `chores/housekeeping.rs` then copies the log, and DescribeLogDirs
+//! shows the copy as a future replica until it replaces the log.
 
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
@@ -55,6 +58,8 @@ pub async fn handle(
     }
 }
 
+/// Begins one move. A partition that is not on this broker gets REPLICA_NOT_AVAILABLE if it exists elsewhere, and
+/// UNKNOWN_TOPIC_OR_PARTITION if it does not.
 fn begin(
     metadata: &Metadata,
     partitions: &Partitions,

@@ -1,4 +1,8 @@
-//! AlterUserScramCredentials (key 51, v0): sets or deletes SCRAM credentials. The client sends salted passwords (KIP-554).
+//! AlterUserScramCredentials (key 51, v0): sets or deletes SCRAM credentials. The client sends salted passwords
+//! (KIP-554).
+//!
+//! So the password itself never reaches the cluster. New credentials work on each broker as soon as they are in its
+//! metadata image. Clients that are already logged in stay connected.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};
@@ -32,6 +36,7 @@ impl Controlled for AlterUserScramCredentialsRequest {
         controller.alter_scram(self)
     }
 
+    /// The response has one result for each user, even if the request changes several of its credentials.
     fn refuse(&self, error: ErrorCode) -> AlterUserScramCredentialsResponse {
         let deletions = self.deletions.iter().map(|deletion| &deletion.name);
         let users: BTreeSet<_> = deletions

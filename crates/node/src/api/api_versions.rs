@@ -1,7 +1,9 @@
 //! ApiVersions (key 18, v0–4): the APIs that this listener serves, and the features of this node and of the cluster.
 //!
-//! An unsupported version of this request gets a v0 response with an error and the supported versions, so that a newer client can use an older
-//! version.
+//! An unsupported version of this request gets a v0 response with an error and the supported versions, so that a newer
+//! client can use an older version.
+//!
+//! Clients may send this request before they have authenticated, and it needs no permission.
 
 use crate::api::envelope::FORWARDABLE;
 use crate::api::{APIS, IntoOutcome, UNADVERTISED};
@@ -34,6 +36,7 @@ pub async fn handle(
         cx.peer.reporter.name_software(name, version);
     }
     let image = metadata.image();
+    // Clients before v4 cannot read a feature whose lowest supported level is 0, so they are not told of it.
     let supported = metadata
         .features
         .supported()
@@ -67,6 +70,7 @@ pub async fn handle(
     }
 }
 
+/// The APIs of the client's listener with their versions, sorted by key.
 fn api_keys(cx: &Context, metadata: &Metadata, controller: &ControllerAccess) -> Vec<ApiVersion> {
     let served = APIS
         .iter()

@@ -1,4 +1,7 @@
 //! AssignReplicasToDirs (key 73, v0): a broker reports in which of its log dirs its replicas are (KIP-858).
+//!
+//! When a log dir fails, the broker reports only the id of that dir. The controller then knows from these assignments
+//! which replicas are offline. `chores/placing.rs` is the sending side.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;

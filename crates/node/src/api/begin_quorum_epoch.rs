@@ -43,6 +43,7 @@ fn refused(error: ErrorCode) -> BeginQuorumEpochResponse {
     }
 }
 
+/// Accepts only a claim that names this node as the leader, in its current epoch.
 fn check(quorum: &QuorumHandle, voter_id: i32, claim: &begin::PartitionData) -> Result<(), ErrorCode> {
     quorum_requests::check_voter_request(quorum, claim.leader_id, claim.leader_epoch)?;
     quorum_requests::check_leader_claim(quorum, claim.leader_id, claim.leader_epoch)?;

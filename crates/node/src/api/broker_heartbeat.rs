@@ -1,4 +1,7 @@
-//! BrokerHeartbeat (key 63, v0–2): a broker reports that it is alive, and whether it is ready to serve or wants to shut down (KIP-631).
+//! BrokerHeartbeat (key 63, v0–2): a broker reports that it is alive, and whether it is ready to serve or wants to shut
+//! down (KIP-631).
+//!
+//! A broker that stays silent for `broker.session.timeout.ms` is fenced. `chores/lifecycle.rs` is the sending side.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;

@@ -1,4 +1,7 @@
 //! BrokerRegistration (key 62, v0–4): a broker joins the cluster, or updates its registration (KIP-631).
+//!
+//! The response has the broker epoch, which the broker must name in its later requests. A broker in the controller's
+//! own process does not come this way: it uses `LocalChannel`.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;

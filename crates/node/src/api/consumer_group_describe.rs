@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe (key 69, v0–1): describes groups that use the consumer protocol, with the current and the target assignment of each member
-//! (KIP-848).
+//! ConsumerGroupDescribe (key 69, v0–1): describes groups that use the consumer protocol, with the current and the
+//! target assignment of each member (KIP-848).
 
 use crate::handling::once::each_once;
 use crate::services::{Coordination, Metadata, only};
@@ -52,7 +52,8 @@ pub async fn handle(
     }
 }
 
-/// Hides the members' topics if the client may not see them.
+/// Replaces the whole description with an error if any member's assignment has a topic that the client may not
+/// describe.
 fn without_hidden_topics(cx: &Context, group: DescribedGroup) -> DescribedGroup {
     let members = group.members.iter();
     let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);

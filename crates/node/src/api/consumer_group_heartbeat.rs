@@ -1,4 +1,7 @@
 //! ConsumerGroupHeartbeat (key 68, v0–1): join, stay in or leave a group that uses the consumer protocol (KIP-848).
+//!
+//! This one request replaces JoinGroup, SyncGroup, Heartbeat and LeaveGroup. Member epoch 0 joins the group, and a
+//! negative one leaves it. The coordinator computes the assignment, and each member learns its part from the responses.
 
 use crate::services::{Coordination, Metadata, Process, only};
 use crate::session::context::Context;
@@ -30,10 +33,12 @@ pub async fn handle(
     if !subscribed.all(|topic| cx.allows(Operation::Describe, Resource::Topic(topic))) {
         return denied(ErrorCode::TopicAuthorizationFailed);
     }
+    // The id is generated here, because the group's state machine must stay deterministic.
     if cx.prefix.version < CLIENT_CHOOSES_ID && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = (process.fresh_id)().to_string().into();
     }
     let group_id = request.group_id.clone();
+    // A topic pattern is checked here and not in the coordinator, because compiling it may take long.
     let fault = match request.subscribed_topic_regex {
         Some(_) => may_take_long(|| group::fault(&request)),
         None => None,
@@ -53,6 +58,7 @@ fn denied(error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
     }
 }
 
+/// The response for an error of the coordinator, with the standard message of that error.
 fn refuse(error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse {
         error_code: error.code(),

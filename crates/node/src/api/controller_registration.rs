@@ -1,4 +1,5 @@
-//! ControllerRegistration (key 70, v0): a controller registers its endpoints and the features that it supports (KIP-919).
+//! ControllerRegistration (key 70, v0): a controller registers its endpoints and the features that it supports
+//! (KIP-919).
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;

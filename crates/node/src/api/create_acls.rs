@@ -1,4 +1,7 @@
 //! CreateAcls (key 30, v1–3): creates access control entries (KIP-11).
+//!
+//! The controller stores them in the metadata log, and they take effect on each node when it has applied that record.
+//! The client needs Alter on the cluster.
 
 use crate::handling::acls;
 use crate::services::{ClientSecurity, Controlled, ControllerAccess};
@@ -22,6 +25,7 @@ pub async fn handle(
             .into_iter()
             .chain([creation.permission_type, creation.operation])
     });
+    // An element with the code UNKNOWN makes the whole request invalid. The connection is closed without a response.
     if codes.into_iter().any(|code| code == acls::UNKNOWN) {
         return Reply::Close("access control lists with unknown elements".into());
     }

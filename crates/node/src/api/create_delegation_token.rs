@@ -1,4 +1,8 @@
-//! CreateDelegationToken (key 38, v1–3): creates a token with which other clients can log in as a user for a limited time (KIP-48, KIP-373).
+//! CreateDelegationToken (key 38, v1–3): creates a token with which other clients can log in as a user for a limited
+//! time (KIP-48, KIP-373).
+//!
+//! This node checks who may ask, and the controller creates the token. A token for another user needs CreateTokens on
+//! that user.
 
 use crate::handling::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;

@@ -18,6 +18,7 @@ pub async fn handle(
 }
 
 impl Controlled for CreatePartitionsRequest {
+    /// The controller checks Alter for each topic.
     const NEEDS: Option<Operation> = None;
     const STRICT_SINCE: i16 = 3;
 

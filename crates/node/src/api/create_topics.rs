@@ -1,4 +1,8 @@
-//! CreateTopics (key 19, v2–7): creates topics, either with a number of partitions or with a given assignment of replicas.
+//! CreateTopics (key 19, v2–7): creates topics, either with a number of partitions or with a given assignment of
+//! replicas.
+//!
+//! This file only connects the request to the controller, through `Controlled`. The controller checks the topics and
+//! places their replicas. Each broker creates its logs when it sees the new records in the metadata.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};
@@ -18,6 +22,7 @@ pub async fn handle(
 }
 
 impl Controlled for CreateTopicsRequest {
+    /// The controller checks each topic: the client needs Create on it or on the cluster.
     const NEEDS: Option<Operation> = None;
     const STRICT_SINCE: i16 = 6;
 

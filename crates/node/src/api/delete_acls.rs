@@ -1,4 +1,6 @@
 //! DeleteAcls (key 31, v1–3): deletes the access control entries that match a filter (KIP-11).
+//!
+//! The response lists the deleted entries for each filter. The client needs Alter on the cluster.
 
 use crate::handling::acls;
 use crate::services::{ClientSecurity, Controlled, ControllerAccess};
@@ -32,6 +34,7 @@ pub async fn handle(
     acls::reply(controller.control(cx, request).await)
 }
 
+/// Decodes a filter; `None` if it has a code that is not known.
 fn read(filter: &DeleteAclsFilter) -> Option<Filter<'_>> {
     let codes = [
         filter.resource_type_filter,
@@ -47,6 +50,7 @@ fn read(filter: &DeleteAclsFilter) -> Option<Filter<'_>> {
     acls::filter(codes, names)
 }
 
+/// A response with the same error for every filter.
 fn failed(request: &DeleteAclsRequest, error: ErrorCode, message: Option<CompactString>) -> DeleteAclsResponse {
     let refused = request.filters.iter().map(|_| DeleteAclsFilterResult {
         error_code: error.code(),

@@ -26,6 +26,7 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGr
             group_id,
         }));
     }
+    // Groups that the client may not delete come last in the response.
     results.append(&mut denied);
     DeleteGroupsResponse {
         results,

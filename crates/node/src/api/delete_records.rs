@@ -1,6 +1,11 @@
 //! DeleteRecords (key 21, v0–2): deletes the records before an offset by moving the log start offset forward.
 //!
-//! The new log start offset is on disk before the response is sent. It is also written to the checkpoint file in which Kafka looks for it.
+//! The new log start offset is on disk before the response is sent. It is also written to the checkpoint file in which
+//! Kafka looks for it.
+//!
+//! The request takes three steps: move the log start offset of each partition, write the checkpoint once for all of
+//! them, and wait until the followers have moved theirs. The response has the low watermark, which is the lowest log
+//! start offset of all live replicas.
 
 use crate::replication::partition::Partition;
 use crate::services::{Metadata, Partitions};
@@ -31,6 +36,7 @@ pub async fn handle(
     let image = metadata.image();
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     let mut response = DeleteRecordsResponse::default();
+    // The partitions whose followers have to be waited for, each with its position in the response.
     let mut deleted = Vec::new();
     // If the request names a partition several times, its last offset counts.
     let mut wanted = HashMap::new();
@@ -85,7 +91,8 @@ pub async fn handle(
     response
 }
 
-/// Waits until the followers have deleted the records, too. Otherwise the records would be back after a change of the leader.
+/// Waits until the followers have deleted the records, too. Otherwise the records would be back after a change of the
+/// leader.
 async fn wait_for_followers(
     partition: &Partition,
     start: Offset,
@@ -111,6 +118,7 @@ async fn keep_log_starts(partitions: &Partitions) -> bool {
     kept.is_ok_and(|kept| kept.is_ok())
 }
 
+/// The partition, if this broker leads it. Records of internal topics cannot be deleted.
 fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
     let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if topics::is_internal(topic) && image.partition(id, index).is_some() {
@@ -121,6 +129,8 @@ fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Resu
     Ok(partition)
 }
 
+/// Moves the log start offset of one partition, and returns the new one. Only committed records can be deleted, and
+/// only if the topic's `cleanup.policy` includes `delete`.
 async fn delete(partition: Arc<Partition>, before: Offset) -> Result<Offset, ErrorCode> {
     let high_watermark = partition.log().high_watermark();
     let before = if before == ALL { high_watermark } else { before };

@@ -1,4 +1,6 @@
 //! DeleteTopics (key 20, v1–6): deletes topics by name or, from v6 on, by id.
+//!
+//! The response does not wait for files. Each broker deletes its logs when it sees the change in the metadata.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};
@@ -18,6 +20,7 @@ pub async fn handle(
 }
 
 impl Controlled for DeleteTopicsRequest {
+    /// The controller checks each topic: the client needs Delete on it or on the cluster.
     const NEEDS: Option<Operation> = None;
     const STRICT_SINCE: i16 = 5;
 

@@ -1,4 +1,7 @@
 //! DescribeAcls (key 29, v1–3): lists the access control entries that match a filter (KIP-11).
+//!
+//! The entries come from this node's metadata image, without asking the controller. The response groups them by
+//! resource pattern.
 
 use crate::handling::acls;
 use crate::services::{ClientSecurity, Metadata};

@@ -1,4 +1,8 @@
-//! DescribeClientQuotas (key 48, v0–1): the quotas of all users, client ids and addresses that match a filter (KIP-546).
+//! DescribeClientQuotas (key 48, v0–1): the quotas of all users, client ids and addresses that match a filter
+//! (KIP-546).
+//!
+//! A quota belongs to an entity, which has one or two parts: a user, a client id, both, or an IP address. Each part has
+//! a name or stands for the default. The filter says for each type of part what it must be.
 
 use crate::services::Metadata;
 use crate::session::context::Context;
@@ -64,13 +68,17 @@ pub async fn handle(
 
 /// How a filter matches one part of a quota entity.
 enum Part {
+    /// Exactly this name (match type 0).
     Named(CompactString),
+    /// The default entity, which has no name (match type 1).
     Default,
+    /// Any name, or the default (match type 2).
     Any,
 }
 
 type Filter = BTreeMap<CompactString, Part>;
 
+/// Decodes and checks the components of the request's filter.
 fn filter(components: &[ComponentData]) -> Result<Filter, (ErrorCode, CompactString)> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message.into()));
     let mut filter = Filter::new();
@@ -115,6 +123,7 @@ fn filter(components: &[ComponentData]) -> Result<Filter, (ErrorCode, CompactStr
     Ok(filter)
 }
 
+/// Whether an entity has all parts that the filter asks for. If `strict`, it must have no other parts.
 fn matches(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
     if strict && entity.0.len() != filter.len() {
         return false;

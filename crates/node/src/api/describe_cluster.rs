@@ -1,4 +1,5 @@
-//! DescribeCluster (key 60, v0–2): the nodes that can be reached on this listener. These are either the brokers or the controllers (KIP-919).
+//! DescribeCluster (key 60, v0–2): the nodes that can be reached on this listener. These are either the brokers or the
+//! controllers (KIP-919).
 
 use crate::services::Metadata;
 use crate::session::context::Context;
@@ -13,6 +14,7 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    // On a controller's listener the request needs Alter. On a broker's listener it needs no permission.
     if cx.peer.controller && !cx.allows(Operation::Alter, Resource::Cluster) {
         return DescribeClusterResponse {
             error_code: ErrorCode::ClusterAuthorizationFailed.code(),
@@ -52,6 +54,8 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeClusterR
     response
 }
 
+/// The refusal if the client wants another type of endpoint than this listener has. v0 does not know the two errors for
+/// that, and gets INVALID_REQUEST.
 fn refuse(version: i16, here: i8, wanted: i8) -> Option<DescribeClusterResponse> {
     let name = |kind: i8| if kind == BROKERS { "BROKER" } else { "CONTROLLER" };
     let (error, message) = match wanted {
@@ -76,6 +80,7 @@ fn refuse(version: i16, here: i8, wanted: i8) -> Option<DescribeClusterResponse>
     })
 }
 
+/// The brokers that have an endpoint for the client's listener. Fenced ones are listed only on request.
 fn brokers(cx: &Context, metadata: &Metadata, image: &Image, with_fenced: bool) -> Vec<DescribeClusterBroker> {
     let listed = image.brokers().filter(|broker| with_fenced || !broker.fenced);
     let described = listed.filter_map(|broker| {
@@ -91,6 +96,7 @@ fn brokers(cx: &Context, metadata: &Metadata, image: &Image, with_fenced: bool) 
     described.collect()
 }
 
+/// The registered controllers that have an endpoint for the client's listener.
 fn controllers(cx: &Context, image: &Image) -> Vec<DescribeClusterBroker> {
     let described = image.controllers().filter_map(|controller| {
         let endpoint = controller

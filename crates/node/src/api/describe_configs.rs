@@ -1,4 +1,8 @@
-//! DescribeConfigs (key 32, v1–4): the configs of topics, brokers, loggers, groups and client metrics subscriptions, with the source of each value.
+//! DescribeConfigs (key 32, v1–4): the configs of topics, brokers, loggers, groups and client metrics subscriptions,
+//! with the source of each value.
+//!
+//! The response comes from this node's metadata and configuration, without asking the controller. A node can describe
+//! only its own broker configs and loggers, so clients must ask each node for those.
 
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;
@@ -18,8 +22,8 @@ use tokio::task::yield_now;
 
 /// Maximum number of configs of topics and brokers in one response. It is enough for all topics of a large cluster.
 const MOST_CONFIGS: usize = 500_000;
-/// The same for configs of groups and client metrics subscriptions. They have configs even if they do not exist, so a client could request any
-/// number.
+/// The same for configs of groups and client metrics subscriptions. They have configs even if they do not exist, so a
+/// client could request any number.
 const MOST_OF_ANY_NAME: usize = 100_000;
 
 const TOO_MANY: CompactString = CompactString::const_new("Too many configs are asked for at once");
@@ -39,8 +43,8 @@ pub async fn handle(
         };
     }
     let image = metadata.image();
-    // The response is far larger than its request. So each resource is described only once, even if the request repeats it, and the number of configs
-    // is limited.
+    // The response is far larger than its request. So each resource is described only once, even if the request repeats
+    // it, and the number of configs is limited.
     let (mut told, mut room, mut room_for_any) = (HashSet::new(), MOST_CONFIGS, MOST_OF_ANY_NAME);
     let resources = request.resources.iter();
     let resources = resources.filter(|resource| told.insert((resource.resource_type, spelled(resource))));
@@ -106,6 +110,7 @@ fn spelled(resource: &DescribeConfigsResource) -> CompactString {
     }
 }
 
+/// Topics and groups need DescribeConfigs on themselves. All other resources need it on the cluster.
 fn check_access(cx: &Context, resource: &DescribeConfigsResource) -> Result<(), ErrorCode> {
     let name = resource.resource_name.as_str();
     let (resource, error) = match ResourceKind::from_code(resource.resource_type) {
@@ -134,6 +139,7 @@ fn failure(error: ConfigError) -> Failure {
     (error.code(), Some(error.message().into()))
 }
 
+/// The configs of one resource. If the request lists config names, only those are returned.
 fn entries(
     process: &Process,
     metadata: &Metadata,
@@ -170,6 +176,7 @@ fn invalid(text: &str) -> Failure {
     (ErrorCode::InvalidRequest, Some(text.into()))
 }
 
+/// All configs of a topic, including those that it inherits from this broker's configuration.
 fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, Failure> {
     check_topic_name(name).map_err(|reason| (ErrorCode::InvalidTopicException, Some(reason.into())))?;
     if image.topic(name).is_none() {
@@ -178,6 +185,7 @@ fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, F
     describe::topic(&metadata.live(), &metadata.stored_configs(ResourceKind::Topic, name)).map_err(failure)
 }
 
+/// The configs of this broker or, for an empty name, the dynamic defaults of all brokers.
 fn broker(metadata: &Metadata, name: &str) -> Result<Vec<Entry>, Failure> {
     let live = metadata.live();
     match name.parse::<i32>() {
@@ -192,6 +200,8 @@ fn broker(metadata: &Metadata, name: &str) -> Result<Vec<Entry>, Failure> {
     }
 }
 
+/// One config for the response. Its synonyms are the values that it would have from each source, in order of precedence
+/// (KIP-226).
 fn encode(request: &DescribeConfigsRequest, entry: Entry) -> DescribeConfigsResourceResult {
     let synonym = |synonym: Synonym| DescribeConfigsSynonym {
         name: synonym.name.into(),

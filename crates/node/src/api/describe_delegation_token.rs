@@ -39,6 +39,7 @@ pub async fn handle(
         owners.collect::<HashSet<String>>()
     });
     let own = cx.peer.principal.to_string();
+    // A client sees the tokens that name it, and those that an ACL on the token or on its owner allows it to see.
     let is_shown = |token: &DelegationToken| {
         let is_wanted = owners
             .as_ref()
@@ -56,6 +57,8 @@ pub async fn handle(
     }
 }
 
+/// The HMAC is the token's password. It is not stored in the metadata, but computed from the token's id and the secret
+/// key in the configuration.
 fn described(token: &DelegationToken, secret: &Secret<'_>) -> DescribedDelegationToken {
     let (principal_type, principal_name) = parts(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) = parts(&token.requester);

@@ -1,4 +1,6 @@
 //! DescribeGroups (key 15, v0–6): the members of groups and what they were assigned.
+//!
+//! Each group must be asked for at its own coordinator. Groups of other brokers get NOT_COORDINATOR.
 
 use crate::handling::once::each_once;
 use crate::services::{Coordination, only};

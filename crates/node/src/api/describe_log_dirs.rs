@@ -1,4 +1,7 @@
 //! DescribeLogDirs (key 35, v1–5): the partitions in each log dir, and the free space of the log dirs.
+//!
+//! The response covers only this broker. A log that is being moved appears twice: in its current log dir, and as a
+//! future replica in the new one.
 
 use crate::replication::hosting::DirInfo;
 use crate::services::{Metadata, Partitions};
@@ -25,8 +28,8 @@ pub async fn handle(
         return DescribeLogDirsResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
     let hosting = partitions.hosting.clone();
-    // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs that are only planned so far, so
-    // that the response can say in which log dir they are.
+    // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs
+    // that are only planned so far, so that the response can say in which log dir they are.
     let described = spawn_blocking(move || {
         hosting.replicas.make_planned(|| true);
         hosting.dirs.describe()
@@ -47,6 +50,7 @@ pub async fn handle(
     }
 }
 
+/// Describes one log dir. `wanted` has the partitions that the request names; `None` means all.
 fn describe(
     metadata: &Metadata,
     partitions: &Partitions,
@@ -98,7 +102,8 @@ fn cordons(metadata: &Metadata) -> bool {
     level.is_some_and(MetadataVersion::cordoned_directories)
 }
 
-/// How many offsets a log is behind the high watermark. For a copy in another log dir, how many offsets it is behind the current log.
+/// How many offsets a log is behind the high watermark. For a copy in another log dir, how many offsets it is behind
+/// the current log.
 fn lag(partitions: &Partitions, is_future: bool, topic: &str, (partition, end): (i32, i64)) -> i64 {
     let Some(log) = partitions.hosting.dirs.get(topic, partition) else {
         return -1;

@@ -1,4 +1,8 @@
-//! DescribeProducers (key 61, v0): the producers that a replica of a partition remembers. Followers can answer this, too (KIP-664).
+//! DescribeProducers (key 61, v0): the producers that a replica of a partition remembers. Followers can answer this,
+//! too (KIP-664).
+//!
+//! Administrators use this to find hanging transactions: the response shows the offset at which each producer's open
+//! transaction begins.
 
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
@@ -23,7 +27,8 @@ pub async fn handle(
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let image = metadata.image();
-    // A partition that is named several times is described once, because the description may be far longer than the name.
+    // A partition that is named several times is described once, because the description may be far longer than the
+    // name.
     let mut seen = HashSet::new();
     let topics = request.topics.into_iter().map(|mut topic| {
         let name = &topic.name;
@@ -71,6 +76,7 @@ fn describe(
 /// An error code, with a message only if the error concerns the whole topic.
 type Failure = (ErrorCode, Option<CompactString>);
 
+/// The producers of one partition. The client needs Read on the topic.
 fn find(
     cx: &Context,
     partitions: &Partitions,

@@ -1,4 +1,8 @@
-//! DescribeQuorum (key 55, v0–2): the leader of the metadata quorum, and how far its voters and observers have replicated the log (KIP-595, KIP-853).
+//! DescribeQuorum (key 55, v0–2): the leader of the metadata quorum, and how far its voters and observers have
+//! replicated the log (KIP-595, KIP-853).
+//!
+//! A broker whose controller is in another process forwards the request, because only the leader knows the progress of
+//! the other nodes.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
@@ -63,9 +67,11 @@ fn answer(process: &Process, quorum: &QuorumHandle, request: &DescribeQuorumRequ
     }
 }
 
+/// The state of the metadata log. The leader is the only voter, and counts as caught up at this moment.
 fn describe(process: &Process, quorum: &QuorumHandle) -> PartitionData {
     let status = quorum.status();
     let (now, uptime) = (process.clock.now(), process.clock.uptime());
+    // Progress is measured in uptime, but the response needs wall clock times.
     let date = |at: Uptime| now - (uptime - at);
     let leader = ReplicaState {
         replica_id: status.leader_id,
@@ -88,6 +94,7 @@ fn describe(process: &Process, quorum: &QuorumHandle) -> PartitionData {
     }
 }
 
+/// The progress of a node that fetches the log without a vote. A time of -1 means that it has never caught up.
 fn observer(
     ((replica_id, replica_directory_id), progress): (ReplicaKey, Progress),
     date: impl Fn(Uptime) -> Timestamp,
@@ -101,7 +108,8 @@ fn observer(
     }
 }
 
-/// The endpoints of the voters. This quorum has only one. Observers are not included, because other nodes do not connect to them.
+/// The endpoints of the voters. This quorum has only one. Observers are not included, because other nodes do not
+/// connect to them.
 fn nodes(quorum: &QuorumHandle) -> Vec<Node> {
     let listeners = quorum.endpoints().iter().map(|endpoint| Listener {
         name: endpoint.listener.clone(),

@@ -1,4 +1,9 @@
-//! DescribeTopicPartitions (key 75, v0): describes topics page by page, so that the size of a response is limited (KIP-966).
+//! DescribeTopicPartitions (key 75, v0): describes topics page by page, so that the size of a response is limited
+//! (KIP-966).
+//!
+//! Topics are sorted by name. The cursor names the topic and the partition with which a page begins, and the response
+//! has the cursor for the next page if there is one. The broker remembers nothing between pages. Unlike Metadata, this
+//! request never creates topics, and it shows the eligible leader replicas.
 
 use crate::services::Metadata;
 use crate::session::context::Context;
@@ -35,6 +40,7 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPar
             .filter(|name| *name >= first)
             .collect()
     };
+    // If the request names topics, its cursor must point to one of them.
     let cursor_is_listed = all || request.cursor.is_none() || names.contains(&first);
     if !cursor_is_listed || first_partition < 0 {
         return Reply::Send(refused(&request));
@@ -50,6 +56,8 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPar
             cx.allows(Operation::Describe, topic)
         };
         if !is_seen {
+            // A topic that the client may not see gets an error only if the request names it. In a list of all topics
+            // it is left out.
             denied.extend((!all).then(|| hidden(name)));
             continue;
         }
@@ -104,6 +112,7 @@ fn refused(request: &DescribeTopicPartitionsRequest) -> Response {
     }
 }
 
+/// The entry for a requested topic that does not exist, or whose name is not valid.
 fn unknown(cx: &Context, name: CompactString) -> DescribeTopicPartitionsResponseTopic {
     let error = match check_topic_name(&name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,

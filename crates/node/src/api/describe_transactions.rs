@@ -31,6 +31,7 @@ pub async fn handle(
     }
 }
 
+/// Asks the coordinator of one transactional id. Topics that the client may not describe are left out of the result.
 async fn describe(
     cx: &Context,
     metadata: &Metadata,

@@ -26,6 +26,7 @@ pub async fn handle(
     let image = metadata.image();
     // The requested users, and how often the request names each of them.
     let mut users: BTreeMap<CompactString, usize> = BTreeMap::new();
+    // A request without users asks for all of them.
     match request.users.filter(|users| !users.is_empty()) {
         Some(asked) => asked
             .into_iter()
@@ -57,6 +58,8 @@ fn denied() -> DescribeUserScramCredentialsResponse {
     }
 }
 
+/// The mechanisms and iteration counts of one user. `times` is how often the request names the user; more than once is
+/// an error.
 fn describe(image: &Image, user: CompactString, times: usize) -> DescribeUserScramCredentialsResult {
     let infos = MECHANISMS.iter().filter_map(|mechanism| {
         let credential = image.scram(&user, *mechanism)?;

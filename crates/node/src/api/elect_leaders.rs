@@ -1,4 +1,8 @@
-//! ElectLeaders (key 43, v0–2): elects new leaders on request: the preferred ones, or unclean ones for partitions without a leader.
+//! ElectLeaders (key 43, v0–2): elects new leaders on request: the preferred ones, or unclean ones for partitions
+//! without a leader.
+//!
+//! The preferred leader is the first replica in the assignment, and can be elected only while it is in sync. An unclean
+//! election chooses a replica that is not in sync, and may lose committed records (KIP-460).
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};

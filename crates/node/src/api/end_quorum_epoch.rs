@@ -43,6 +43,7 @@ fn refused(error: ErrorCode) -> EndQuorumEpochResponse {
     }
 }
 
+/// Accepts only a request that names this node as the leader, in its current epoch. Even then the node goes on leading.
 fn check(quorum: &QuorumHandle, claim: &end::PartitionData) -> Result<(), ErrorCode> {
     quorum_requests::check_voter_request(quorum, claim.leader_id, claim.leader_epoch)?;
     quorum_requests::check_leader_claim(quorum, claim.leader_id, claim.leader_epoch)

@@ -1,7 +1,10 @@
 //! EndTxn (key 26, v0–5): a producer commits or aborts its transaction.
 //!
-//! From v5 on, each transaction has its own producer epoch (KIP-890), and the response contains the next one. Older clients cannot receive it, so
-//! they keep their epoch at any level of `transaction.version`.
+//! From v5 on, each transaction has its own producer epoch (KIP-890), and the response contains the next one. Older
+//! clients cannot receive it, so they keep their epoch at any level of `transaction.version`.
+//!
+//! The response is sent once the decision is committed in `__transaction_state`. The markers are written to the
+//! partitions afterwards (`coordinator/markers.rs`).
 
 use crate::handling::transactional_ids::{as_known, producer_after};
 use crate::services::{Coordination, Metadata};
@@ -12,6 +15,7 @@ use ottla_decisions::transaction::{Command, End, NO_EPOCH, OWN_EPOCHS, Producer,
 use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::end_txn_response::EndTxnResponse;
 
+/// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 /// First version whose response contains the epoch for the next transaction.
 const FIRST_WITH_OWN_EPOCHS: i16 = 5;
@@ -37,6 +41,7 @@ pub async fn handle(
     }
 }
 
+/// Ends the transaction, and returns the id and epoch with which the producer goes on.
 async fn end(
     cx: &Context,
     metadata: &Metadata,
@@ -53,6 +58,7 @@ async fn end(
         FIRST_WITH_OWN_EPOCHS.. => OWN_EPOCHS,
         _ => SHARED_EPOCH,
     };
+    // `fresh` is an unused producer id. The coordinator asks for one if the producer's epochs are used up.
     let end = |fresh| {
         Command::End(End {
             transactional_id: request.transactional_id.clone(),

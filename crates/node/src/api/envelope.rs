@@ -1,7 +1,8 @@
-//! Envelope (key 58, v0): a broker forwards a client's request to the controller, with the client's principal and address (KIP-590).
+//! Envelope (key 58, v0): a broker forwards a client's request to the controller, with the client's principal and
+//! address (KIP-590).
 //!
-//! The controller handles the inner request as if the client itself had sent it, and returns the response with its own header. The error code of the
-//! envelope is only about the envelope.
+//! The controller handles the inner request as if the client itself had sent it, and returns the response with its own
+//! header. The error code of the envelope is only about the envelope.
 
 use crate::api;
 use crate::services::Services;
@@ -70,6 +71,7 @@ fn open(cx: &Context, request: EnvelopeRequest) -> Result<(Arc<Peer>, Bytes), Er
             ErrorCode::UnsupportedVersion
         });
     }
+    // The envelope has the client's address but not its port.
     let mut peer = Peer::new(
         SocketAddr::new(address, 0),
         cx.peer.listener.clone(),

@@ -1,5 +1,17 @@
-//! Fetch (key 1, v4–18): returns batches as ranges of the log's files. If there are fewer than `min_bytes`, it waits for more, for at most
-//! `max_wait_ms`.
+//! Fetch (key 1, v4–18): returns batches as ranges of the log's files. If there are fewer than `min_bytes`, it waits
+//! for more, for at most `max_wait_ms`.
+//!
+//! Consumers and followers send the same request. A consumer reads up to the high watermark, or up to the last stable
+//! offset with `read_committed`. A follower reads up to the end of the log, and its fetch offset tells the leader how
+//! far it has come.
+//!
+//! The handler takes these steps:
+//!
+//! 1. Open the fetch session, which adds the partitions that the client named earlier (KIP-227).
+//! 2. Check the client's permissions.
+//! 3. Read all partitions. If there is too little, wait and read them again.
+//! 4. Apply the quotas. A consumer that exceeds one gets an empty response with a throttle time.
+//! 5. Close the session, which removes partitions without news from the response.
 
 use crate::handling::leaders::Leaders;
 use crate::replication::partition::{Follower, Partition, Reading, Upto};
@@ -82,8 +94,8 @@ pub async fn handle(
         owner: cx.peer.principal.name.clone(),
         id: partitions.random_session_id(),
         uses_topic_ids: with_ids,
-        // Only authorized brokers count as followers here. Sessions of followers may evict others, so a client that only claims to be a follower must
-        // not get one.
+        // Only authorized brokers count as followers here. Sessions of followers may evict others, so a client that
+        // only claims to be a follower must not get one.
         privileged: is_node,
     };
     match partitions
@@ -151,7 +163,8 @@ fn size(answers: &Answers) -> usize {
     records.map(Records::len).sum::<usize>() + WITHOUT_RECORDS * answers.len()
 }
 
-/// Updates the metrics for the records that are sent. A waiting request may read several times, but only the last result counts.
+/// Updates the metrics for the records that are sent. A waiting request may read several times, but only the last
+/// result counts.
 fn count(cx: &Context, partitions: &Partitions, image: &Image, key: &Key, answer: &PartitionData) {
     let bytes = answer.records.as_ref().map_or(0, Records::len);
     if bytes > 0
@@ -162,6 +175,7 @@ fn count(cx: &Context, partitions: &Partitions, image: &Image, key: &Key, answer
     }
 }
 
+/// The part of the request that the session cache needs. If a partition is named twice, its first entry counts.
 fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> Opening {
     let mut partitions = Vec::new();
     let mut seen = HashSet::new();
@@ -204,11 +218,16 @@ fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> Openin
 
 /// The limits of a request, and what its client may read.
 struct Limits {
+    /// Size limit for the records of all partitions: the lowest of the request's limit, `fetch.max.bytes`, and what the
+    /// quota allows.
     max_bytes: u32,
+    /// The request waits until there are this many bytes. It is never above `max_bytes`, which could not be reached.
     min_bytes: usize,
     max_wait: Duration,
     upto: Upto,
+    /// Whether this broker may serve partitions that it only follows.
     any_replica: bool,
+    /// The follower that the client claims to be. Only `is_node` says that the claim was authorized.
     follower: Option<Follower>,
     /// Fetch quota of a consumer; `None` for a follower or without a quota.
     quota: Option<Quota>,
@@ -224,12 +243,14 @@ struct Limits {
 const FIRST_FROM_ANY_REPLICA: i16 = 11;
 
 impl Limits {
+    /// The limits of the request. Permissions are not checked until `judge` is called.
     fn new(cx: &Context, metadata: &Metadata, request: &FetchRequest) -> Limits {
         let most = metadata.config().fetch_max_bytes();
         let max_bytes = request.max_bytes.min(most).max(0);
         let follower = follower(request);
         let quota = follower.is_none().then(|| cx.of_consumer()).flatten();
-        // A response above what the quota ever allows at once would be throttled forever, so the request is limited to that size.
+        // A response above what the quota ever allows at once would be throttled forever, so the request is limited to
+        // that size.
         let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.most_fetched(quota));
         let max_bytes = max_bytes.min(i32::try_from(allowed).unwrap_or(i32::MAX));
         let by_rack = follower.is_none() && !request.rack_id.is_empty() && metadata.config().selects_replicas_by_rack();
@@ -251,7 +272,8 @@ impl Limits {
         }
     }
 
-    /// Checks the client's permissions: a follower needs ClusterAction on the cluster, a consumer needs Read on each topic.
+    /// Checks the client's permissions: a follower needs ClusterAction on the cluster, a consumer needs Read on each
+    /// topic.
     fn judge(&mut self, cx: &Context, metadata: &Metadata, partitions: &[(Key, FetchPartition)]) {
         self.is_node = self.follower.is_some() && cx.allows(Operation::ClusterAction, Resource::Cluster);
         let denied = |(key, _): &(Key, FetchPartition)| (key.clone(), ErrorCode::TopicAuthorizationFailed);
@@ -262,7 +284,8 @@ impl Limits {
         };
     }
 
-    /// Avoids a fetch session for a client that may read none of the partitions, because the number of sessions is limited.
+    /// Avoids a fetch session for a client that may read none of the partitions, because the number of sessions is
+    /// limited.
     fn worth_of_session(&self, fetch: Fetch) -> Fetch {
         match fetch {
             Fetch::Full(partitions) if !partitions.is_empty() && self.refused.len() == partitions.len() => {
@@ -290,7 +313,8 @@ fn refused(cx: &Context, metadata: &Metadata, partitions: &[(Key, FetchPartition
     }
     denied.retain(|name, parts| !cx.allows_parts(Operation::Read, Resource::Topic(name), *parts));
     let refused = named.into_iter().filter_map(|(key, name)| match name {
-        // A topic that is created while the client waits stays unknown for this request, because its ACLs were not checked.
+        // A topic that is created while the client waits stays unknown for this request, because its ACLs were not
+        // checked.
         None => Some((key.clone(), ErrorCode::UnknownTopicId)),
         Some(name) => denied
             .contains_key(name)
@@ -299,7 +323,8 @@ fn refused(cx: &Context, metadata: &Metadata, partitions: &[(Key, FetchPartition
     refused.collect()
 }
 
-/// If the consumer should read from a closer replica, returns the response that names this replica and has no records (KIP-392).
+/// If the consumer should read from a closer replica, returns the response that names this replica and has no records
+/// (KIP-392).
 fn closer(image: &Image, partition: &Partition, wanted: &FetchPartition, rack: &str) -> Option<PartitionData> {
     let is_there = |id: NodeId| {
         image
@@ -313,7 +338,8 @@ fn closer(image: &Image, partition: &Partition, wanted: &FetchPartition, rack: &
     })
 }
 
-/// The follower that sent the request, or `None` for a consumer. Requests contain the follower's broker epoch since v15.
+/// The follower that sent the request, or `None` for a consumer. Requests contain the follower's broker epoch since
+/// v15.
 fn follower(request: &FetchRequest) -> Option<Follower> {
     let follower = |id, broker_epoch| Follower { id, broker_epoch };
     let state = &request.replica_state;
@@ -324,6 +350,7 @@ fn follower(request: &FetchRequest) -> Option<Follower> {
     }
 }
 
+/// The result for each partition, in the order of the response.
 type Answers = Vec<(Key, PartitionData)>;
 
 /// Reads until there are at least `min_bytes`, an urgent result, or the maximum wait time has passed.
@@ -362,12 +389,14 @@ struct Read {
 }
 
 impl Read {
+    /// Whether the response can be sent without waiting any longer.
     fn enough(&self, limits: &Limits) -> bool {
         self.urgent || self.bytes >= limits.min_bytes
     }
 }
 
-/// Reads all partitions once, without waiting.
+/// Reads all partitions once, without waiting. Earlier partitions use up the size limit first. `reports` is true only
+/// for the first read of a request: see `Reading::reports`.
 fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limits, reports: bool) -> Read {
     let (cx, image) = (source.cx, source.metadata.image());
     let mut read = Read {
@@ -392,7 +421,8 @@ fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limi
         let reading = Reading {
             wanted: *wanted,
             max_bytes: left.min(wanted.max_bytes.max(0) as u32),
-            // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get past it.
+            // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get
+            // past it.
             at_least_one: read.bytes == 0,
             upto: limits.upto,
             any_replica: limits.any_replica,
@@ -428,12 +458,14 @@ fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limi
             },
         ));
     }
-    // Respond at once if a follower asks for unknown partitions: it may have learned of a new topic before this leader, and soon retries.
+    // Respond at once if a follower asks for unknown partitions: it may have learned of a new topic before this leader,
+    // and soon retries.
     read.urgent |= read.answers.is_empty() || (limits.follower.is_some() && !unknown.is_empty());
     read.answers.append(&mut unknown);
     read
 }
 
+/// The id of the partition's topic, if the partition exists anywhere in the cluster.
 fn known_topic(cx: &Context, image: &Image, key: &Key) -> Result<Uuid, ErrorCode> {
     let id = topic_id(cx, image, key)?;
     match image.partition(id, key.partition) {
@@ -442,6 +474,8 @@ fn known_topic(cx: &Context, image: &Image, key: &Key) -> Result<Uuid, ErrorCode
     }
 }
 
+/// The id of the topic that a key names. The error for an unknown topic depends on whether it is named by id or by
+/// name.
 fn topic_id(cx: &Context, image: &Image, key: &Key) -> Result<Uuid, ErrorCode> {
     if cx.prefix.version >= FIRST_WITH_IDS {
         let known = image.topic_by_id(key.topic_id);
@@ -469,6 +503,7 @@ struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
+    /// Adds the fetch to the waiting list of each of its partitions on this broker. Any of them can wake it.
     fn register<'a>(source: &'a Source<'a>, partitions: &'a [(Key, FetchPartition)], upto: Upto) -> Waiting<'a> {
         let waiting = Waiting {
             source,
@@ -480,6 +515,7 @@ impl Waiting<'_> {
         waiting
     }
 
+    /// Calls `act` for each partition of the fetch that is on this broker. The others have no waiting list.
     fn each(&self, act: impl Fn(&Partition, &Arc<Notify>)) {
         let image = self.source.metadata.image();
         for (key, _) in self.partitions {

@@ -1,6 +1,10 @@
 //! Fetch (key 1, v4–18) on a controller's listener: other nodes replicate the metadata log (KIP-595, KIP-630, KIP-853).
 //!
 //! Every response names the leader and its epoch. Followers ignore a response without them, and would wait forever.
+//!
+//! A follower names its log end offset and the epoch of its last record. It gets one of three answers: the next
+//! batches, the offset to which it must truncate, or the id of a snapshot that it must get with FetchSnapshot.
+//! `quorum/serving.rs` decides which.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
@@ -21,10 +25,11 @@ use tokio::time::timeout_at;
 
 /// First version that names the follower in `replica_state` instead of `replica_id`.
 const FIRST_WITH_REPLICA_STATE: i16 = 15;
-/// First version in which the response names the leader's endpoint. The field is older, but Kafka's leader leaves it empty before.
+/// First version in which the response names the leader's endpoint. The field is older, but Kafka's leader leaves it
+/// empty before.
 const FIRST_WITH_ENDPOINTS: i16 = 17;
-/// Added to the follower's maximum wait time. Kafka's followers wait just as long as an idle controller takes until it writes its next record.
-/// Without the extra time, they would often get an empty response just before that record.
+/// Added to the follower's maximum wait time. Kafka's followers wait just as long as an idle controller takes until it
+/// writes its next record. Without the extra time, they would often get an empty response just before that record.
 const GRACE: Duration = Duration::from_millis(100);
 
 pub async fn handle(
@@ -58,7 +63,8 @@ fn refused(error: ErrorCode) -> FetchResponse {
     }
 }
 
-/// The requested partition, which must be the metadata log. Versions that name it instead of giving its topic id are refused, as in Kafka.
+/// The requested partition, which must be the metadata log. Versions that name it instead of giving its topic id are
+/// refused, as in Kafka.
 fn only_partition(request: &FetchRequest) -> Option<&FetchPartition> {
     let [topic] = &request.topics[..] else { return None };
     let [partition] = &topic.partitions[..] else {
@@ -87,14 +93,15 @@ fn follower_fetch(cx: &Context, request: &FetchRequest, partition: &FetchPartiti
     })
 }
 
-/// How long to wait for news, at most `patience`. Followers with the same `patience` get their responses at the same moment, so that an idle
-/// controller wakes up only once for all of them.
+/// How long to wait for news, at most `patience`. Followers with the same `patience` get their responses at the same
+/// moment, so that an idle controller wakes up only once for all of them.
 fn until_next_round(now: Uptime, patience: Duration) -> Duration {
     let round = patience.as_millis().max(1) as u64;
     Duration::from_millis(round - now.0.unsigned_abs() % round)
 }
 
-/// Responds at once if there are new records or a higher high watermark for the follower. Otherwise it waits for news until the deadline.
+/// Responds at once if there are new records or a higher high watermark for the follower. Otherwise it waits for news
+/// until the deadline.
 ///
 /// The controller's regular no-op records do not end the wait. They are sent with the next response.
 async fn serve_or_wait(
@@ -119,6 +126,7 @@ async fn serve_or_wait(
     }
 }
 
+/// Builds the response. It names the leader and its epoch even with an error.
 fn encode(cx: &Context, quorum: &QuorumHandle, served: Result<Served, ErrorCode>) -> FetchResponse {
     let status = quorum.status();
     let mut partition = PartitionData {

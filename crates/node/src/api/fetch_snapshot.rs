@@ -1,4 +1,7 @@
 //! FetchSnapshot (key 59, v0–1): returns a piece of a snapshot of the metadata log (KIP-630).
+//!
+//! A follower asks for this after a Fetch response has named a snapshot. It requests piece after piece by byte
+//! position, until it has as many bytes as the response gives as the size. A piece may end in the middle of a batch.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
@@ -49,6 +52,7 @@ fn refused(error: ErrorCode) -> FetchSnapshotResponse {
     }
 }
 
+/// One piece of the snapshot, as a range of its file.
 async fn piece(
     quorum: &QuorumHandle,
     wanted: &request::PartitionSnapshot,
@@ -69,6 +73,8 @@ async fn piece(
     })
 }
 
+/// Adds the leader and its epoch to a piece or to an error, so that a follower with an old epoch learns the current
+/// one.
 fn with_leader(quorum: &QuorumHandle, piece: Result<PartitionSnapshot, ErrorCode>) -> PartitionSnapshot {
     let piece = piece.unwrap_or_else(|error| PartitionSnapshot {
         error_code: error.code(),

@@ -1,5 +1,8 @@
-//! FindCoordinator (key 10, v0–6): returns the broker that coordinates a group or a transactional id. Creates the internal topic if it does not exist
-//! yet.
+//! FindCoordinator (key 10, v0–6): returns the broker that coordinates a group or a transactional id. Creates the
+//! internal topic if it does not exist yet.
+//!
+//! The hash of the name selects a partition of `__consumer_offsets` or `__transaction_state`, and the leader of that
+//! partition is the coordinator. So any broker can answer from its metadata.
 
 use crate::handling::creatable::image_with;
 use crate::services::{ControllerAccess, Coordination, Metadata};
@@ -16,6 +19,7 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 /// First version that can ask for several coordinators at once.
 const FIRST_VERSION_WITH_LIST: i16 = 4;
+/// First version that may ask for the coordinator of a share group (KIP-932).
 const FIRST_VERSION_WITH_SHARE: i16 = 6;
 
 /// The group or transactional id whose coordinator a client looks for.
@@ -94,6 +98,8 @@ pub async fn handle(
     }
 }
 
+/// Finds one coordinator. COORDINATOR_NOT_AVAILABLE tells the client to retry: the internal topic may not exist yet, or
+/// its partition has no leader that this client can reach.
 async fn find(
     cx: &Context,
     metadata: &Metadata,

@@ -17,6 +17,7 @@ pub async fn handle(
     metadata: &Metadata,
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
+    // A client that has no instance id yet sends zero, and gets one with this response.
     let instance = match request.client_instance_id {
         Uuid::ZERO => (process.fresh_id)(),
         known => known,

@@ -1,4 +1,7 @@
 //! Heartbeat (key 12, v0–4): a group member reports that it is alive, and learns whether a rebalance has begun.
+//!
+//! This belongs to the classic group protocol. The error REBALANCE_IN_PROGRESS tells the member to send JoinGroup
+//! again.
 
 use crate::services::{Coordination, only};
 use crate::session::context::Context;

@@ -1,6 +1,9 @@
 //! IncrementalAlterConfigs (key 44, v0–1): changes single configs (KIP-339).
 //!
 //! This broker checks changes of its own configs and applies log levels itself; the controller handles everything else.
+//!
+//! Each change sets or deletes a value, or appends to or subtracts from a list. Log levels are not stored, so they last
+//! only until the node stops.
 
 use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
@@ -53,8 +56,8 @@ pub async fn handle(
     })
 }
 
-/// Handles a request on a controller's listener. The controller decides about everything except this node's log levels, whose results come last in
-/// the response.
+/// Handles a request on a controller's listener. The controller decides about everything except this node's log levels,
+/// whose results come last in the response.
 async fn at_controller(
     cx: &Context,
     process: &Process,
@@ -95,6 +98,7 @@ fn encode(
     }
 }
 
+/// Decides whether one resource goes on to the controller. Log levels are changed right here, unless `validate_only`.
 fn judge(
     cx: &Context,
     process: &Process,
@@ -145,6 +149,7 @@ fn judge(
 }
 
 impl Controlled for IncrementalAlterConfigsRequest {
+    /// The controller checks AlterConfigs for each resource.
     const NEEDS: Option<resource::Operation> = None;
 
     fn decide(

@@ -1,5 +1,8 @@
-//! InitProducerId (key 22, v0–5): assigns an id to an idempotent producer (KIP-98). With a transactional id, it also fences the previous producer
-//! with that id.
+//! InitProducerId (key 22, v0–5): assigns an id to an idempotent producer (KIP-98). With a transactional id, it also
+//! fences the previous producer with that id.
+//!
+//! Without a transactional id, any broker can answer, and the producer gets a new id with epoch 0. With one, the
+//! request must go to the transaction coordinator.
 
 use crate::handling::transactional_ids::{as_known, producer_after};
 use crate::services::{Coordination, Metadata};
@@ -10,6 +13,7 @@ use ottla_decisions::transaction::{Begin, Command, NO_EPOCH, NO_TIMEOUT, Produce
 use ottla_schema::init_producer_id_request::InitProducerIdRequest;
 use ottla_schema::init_producer_id_response::InitProducerIdResponse;
 
+/// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 4;
 
 pub async fn handle(
@@ -33,6 +37,8 @@ pub async fn handle(
     }
 }
 
+/// Returns the id and epoch for the producer. A producer that names its current ones wants to recover from an error
+/// with a higher epoch (KIP-360).
 async fn assign(
     cx: &Context,
     metadata: &Metadata,

@@ -1,4 +1,7 @@
 //! LeaveGroup (key 13, v0–5): members leave a group, or an administrator removes them.
+//!
+//! This belongs to the classic group protocol. Up to v2 a request names one member, and from v3 on a list of them
+//! (KIP-345).
 
 use crate::services::{Coordination, only};
 use crate::session::context::Context;

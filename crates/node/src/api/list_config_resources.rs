@@ -1,5 +1,5 @@
-//! ListConfigResources (key 74, v0–1): the names of all resources that have configs: groups, client metrics subscriptions, brokers and topics
-//! (KIP-1142).
+//! ListConfigResources (key 74, v0–1): the names of all resources that have configs: groups, client metrics
+//! subscriptions, brokers and topics (KIP-1142).
 
 use crate::services::Metadata;
 use crate::session::context::Context;
@@ -56,6 +56,7 @@ pub async fn handle(
     }
 }
 
+/// The names of all resources of one kind. Groups and subscriptions are listed only if they have dynamic configs.
 fn names(cx: &Context, metadata: &Metadata, kind: ResourceKind) -> Vec<CompactString> {
     let image = metadata.image();
     match kind {

@@ -1,4 +1,7 @@
-//! ListGroups (key 16, v0–5): the groups that this broker coordinates, optionally only those with certain states or types.
+//! ListGroups (key 16, v0–5): the groups that this broker coordinates, optionally only those with certain states or
+//! types.
+//!
+//! To list all groups of a cluster, a client has to ask every broker.
 
 use crate::services::Coordination;
 use crate::session::context::Context;
@@ -20,6 +23,7 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: ListGrou
         Ok(groups) => response.groups = groups,
         Err(error) => response.error_code = error.code(),
     }
+    // Describe on the cluster shows all groups. Without it, the client sees those that it may describe.
     if !cx.would_allow(Operation::Describe, Resource::Cluster) {
         let groups = &mut response.groups;
         groups.retain(|group| cx.would_allow(Operation::Describe, Resource::Group(&group.group_id)));

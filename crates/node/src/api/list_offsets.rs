@@ -1,4 +1,7 @@
 //! ListOffsets (key 2, v1–11): the offset for a timestamp, or for a special value such as "earliest" or "latest".
+//!
+//! "Earliest" and "latest" are answered from memory. A search by timestamp reads the log, so it runs on a blocking
+//! thread. A consumer is never told an offset beyond what it could fetch with its isolation level.
 
 use crate::replication::partition::{Partition, Position, Upto};
 use crate::services::{Metadata, Partitions};
@@ -16,8 +19,8 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
 
-/// Maximum number of searches at the same time. A batch that decompresses to gigabytes keeps a thread busy for a while. Kafka, too, has eight threads
-/// for requests by default.
+/// Maximum number of searches at the same time. A batch that decompresses to gigabytes keeps a thread busy for a while.
+/// Kafka, too, has eight threads for requests by default.
 static SEARCHES: Semaphore = Semaphore::const_new(8);
 
 /// First version whose clients know OFFSET_NOT_AVAILABLE.
@@ -65,7 +68,8 @@ pub async fn handle(
         // A partition that the request names twice gets a single error, as in Kafka.
         let mut told = HashSet::new();
         for wanted in &topic.partitions {
-            // A request may name hundreds of thousands of partitions, so other clients on this thread get their turn in between.
+            // A request may name hundreds of thousands of partitions, so other clients on this thread get their turn in
+            // between.
             consume_budget().await;
             let twice = seen
                 .get(&(topic.name.as_str(), wanted.partition_index))
@@ -89,6 +93,7 @@ pub async fn handle(
     response
 }
 
+/// How often the request names each partition.
 fn count(request: &ListOffsetsRequest) -> HashMap<(&str, i32), usize> {
     let mut seen = HashMap::new();
     for topic in &request.topics {
@@ -105,12 +110,15 @@ fn count(request: &ListOffsetsRequest) -> HashMap<(&str, i32), usize> {
 struct Asker {
     version: i16,
     upto: Upto,
+    /// Whether a follower may answer, too.
     any_replica: bool,
 }
 
+/// `Ok(None)` means that there is no such record. The response then has the offset -1 and no error.
 type FoundOffset = Result<Option<Position>, ErrorCode>;
 
 impl Asker {
+    /// Looks up one partition, checks that this broker may answer for it, and finds the offset.
     async fn find(
         &self,
         partitions: &Partitions,
@@ -135,6 +143,7 @@ impl Asker {
         }
     }
 
+    /// The offset for a timestamp or for a special value.
     async fn at(&self, partition: Arc<Partition>, timestamp: i64) -> FoundOffset {
         match timestamp {
             special::EARLIEST | special::EARLIEST_LOCAL => Ok(Some(partition.earliest())),
@@ -157,11 +166,17 @@ impl Asker {
 
 /// Timestamps with a special meaning.
 mod special {
+    /// The offset after the last record that the client may read.
     pub const LATEST: i64 = -1;
+    /// The log start offset.
     pub const EARLIEST: i64 = -2;
+    /// The record with the largest timestamp (KIP-734).
     pub const MAX_TIMESTAMP: i64 = -3;
+    /// The first offset on the local disk (KIP-405). Without tiered storage that is the log start offset.
     pub const EARLIEST_LOCAL: i64 = -4;
+    /// The last offset in remote storage (KIP-1005).
     pub const LATEST_TIERED: i64 = -5;
+    /// The first offset that is not in remote storage yet (KIP-1023).
     pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 }
 
@@ -177,6 +192,7 @@ fn is_unknown_time(timestamp: i64, version: i16) -> bool {
     }
 }
 
+/// The entry for one partition. The leader epoch is part of the response only from v4 on.
 fn encode(partition_index: i32, version: i16, found: FoundOffset) -> ListOffsetsPartitionResponse {
     let nothing = ListOffsetsPartitionResponse {
         partition_index,

@@ -1,6 +1,7 @@
 //! ListTransactions (key 66, v0–2): the transactions that this broker coordinates.
 //!
-//! v1 can select transactions that have been open for a long time, and v2 those whose transactional id matches a pattern.
+//! v1 can select transactions that have been open for a long time, and v2 those whose transactional id matches a
+//! pattern.
 
 use crate::services::Coordination;
 use crate::session::context::Context;
@@ -14,7 +15,8 @@ use ottla_schema::list_transactions_response::{ListTransactionsResponse, Transac
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Matching a pattern against many long ids can take long, so only one such request runs at a time, on a blocking thread.
+/// Matching a pattern against many long ids can take long, so only one such request runs at a time, on a blocking
+/// thread.
 static MATCHING: Semaphore = Semaphore::const_new(1);
 
 pub async fn handle(
@@ -30,6 +32,7 @@ pub async fn handle(
     let Ok(pattern) = pattern.map(|pattern| Pattern::compile(&pattern)).transpose() else {
         return refuse(ErrorCode::InvalidRegularExpression);
     };
+    // A state that does not exist is no error. It is only reported back in the response.
     let unknown_state_filters = request.state_filters.iter().filter(|name| !State::is_name(name));
     let unknown_state_filters = unknown_state_filters.cloned().collect();
     let filter = Filter {
@@ -59,6 +62,7 @@ pub async fn handle(
         };
         listed = matched;
     }
+    // Transactions that the client may not describe are left out without an error.
     listed.retain(|listed| cx.would_allow(Operation::Describe, Resource::TransactionalId(&listed.id)));
     let states = listed.into_iter().map(|listed| TransactionState {
         transactional_id: listed.id,

@@ -1,5 +1,8 @@
-//! Metadata (key 3, v0–13): brokers, topics, partitions and their leaders. Creates unknown topics if `auto.create.topics.enable` and the request
-//! allow it.
+//! Metadata (key 3, v0–13): brokers, topics, partitions and their leaders. Creates unknown topics if
+//! `auto.create.topics.enable` and the request allow it.
+//!
+//! The response comes from one metadata image of this broker. It lists only unfenced brokers, each with its endpoint
+//! for the listener that the client uses, because that is the network in which the client is.
 
 use crate::handling::creatable::creatable;
 use crate::services::{ControllerAccess, Metadata};
@@ -77,6 +80,9 @@ enum Asked {
     Ids(BTreeSet<Uuid>),
 }
 
+/// Finds out which topics the client wants. A null list means all topics, and in v0 an empty one does, too. Topic ids
+/// are allowed from v12 on; if there are any, names are ignored. The error has the topics for the response to an
+/// invalid request.
 fn asked(version: i16, request: &MetadataRequest) -> Result<Asked, Vec<MetadataResponseTopic>> {
     let Some(topics) = request
         .topics
@@ -113,9 +119,8 @@ fn asked(version: i16, request: &MetadataRequest) -> Result<Asked, Vec<MetadataR
 
 type Topics = Vec<MetadataResponseTopic>;
 
-/// Describes topics, and returns the refused ones separately. For topics that the client may not see, the response does not reveal whether they
-/// exist.
-/// `creator` is `None` if the client does not want missing topics to be created.
+/// Describes topics, and returns the refused ones separately. For topics that the client may not see, the response does
+/// not reveal whether they exist. `creator` is `None` if the client does not want missing topics to be created.
 async fn answer_topics(
     cx: &Context,
     metadata: &Metadata,
@@ -198,8 +203,8 @@ fn answer_ids(cx: &Context, image: &Image, ids: &BTreeSet<Uuid>) -> (Topics, Top
     (answers, denied)
 }
 
-/// Creates topics that the client has asked for. As in Kafka, the response still says that they are unknown, and the client asks again. Unlike in
-/// Kafka, they exist by then.
+/// Creates topics that the client has asked for. As in Kafka, the response still says that they are unknown, and the
+/// client asks again. Unlike in Kafka, they exist by then.
 async fn create(cx: &Context, metadata: &Metadata, controller: &ControllerAccess, names: Vec<CompactString>) {
     let config = metadata.config();
     let topics = names.into_iter().map(|name| creatable(&config, name));
@@ -229,6 +234,8 @@ fn describe(cx: &Context, image: &Image, topic: &Topic) -> MetadataResponseTopic
     }
 }
 
+/// One partition as this client sees it. A leader that is fenced, or has no endpoint for the client's listener, is
+/// reported as -1 with an error.
 fn describe_partition(cx: &Context, image: &Image, partition: &Partition) -> MetadataResponsePartition {
     let (version, listener) = (cx.prefix.version, &cx.peer.listener);
     // v0 lists only replicas that are alive, and reports an error if some are not.

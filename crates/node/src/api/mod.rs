@@ -1,5 +1,15 @@
-//! One file per Kafka API, named as Kafka names it, and the table `APIS` that maps API keys to handlers. ApiVersions reports the versions in this
-//! table.
+//! One file per Kafka API, named as Kafka names it, and the table `APIS` that maps API keys to handlers. ApiVersions
+//! reports the versions in this table.
+//!
+//! Begin with `answer`. It reads the request header, finds the API in the table, decodes the request, calls the
+//! `handle` function of the API's file, and encodes what that returns. `heartbeat.rs` is a short example of a handler,
+//! and `create_topics.rs` of one that passes its request to the controller.
+//!
+//! A handler checks the client's permissions itself, through its `Context`. Only for APIs that are marked `Controller`
+//! in the table is that done here. Errors are normally part of the response. A handler that may also close the
+//! connection returns a `Reply`, or a `Result` with the error `Stopped`.
+//!
+//! To add an API, write its file and add a line to the table.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
@@ -101,7 +111,9 @@ use std::sync::Arc;
 /// Which listeners serve an API.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum On {
+    /// Only the listeners of a broker.
     Broker,
+    /// Only the listeners in `controller.listener.names`. The client needs ClusterAction on the cluster.
     Controller,
     Both,
 }
@@ -116,14 +128,19 @@ pub struct Api {
     name: &'static str,
     /// Versions that ApiVersions reports.
     pub advertised: (i16, i16),
-    /// First version that this node accepts. Produce advertises v0 but accepts only later versions: old producers look for v0 but do not send it.
+    /// First version that this node accepts. Produce advertises v0 but accepts only later versions: old producers look
+    /// for v0 but do not send it.
     first_served: i16,
+    /// First version with compact strings and tagged fields (KIP-482). It also decides the format of the request
+    /// header.
     first_flexible: i16,
     on: On,
+    /// Decodes the request after its header, and returns the future that runs the handler.
     run: fn(&Services, Context, Reader) -> Result<Answering<'_>, DecodeError>,
 }
 
 impl Api {
+    /// Whether a listener serves this API. `controller` says whether it is a listener of the controller.
     pub fn is_on(&self, controller: bool) -> bool {
         match self.on {
             On::Both => true,
@@ -142,14 +159,15 @@ impl Api {
         }
     }
 
+    /// Whether a request of this version is accepted. That is not quite what is advertised: see `first_served`.
     fn serves(&self, version: i16, metadata: &Metadata) -> bool {
         let stable = (self.first_served..=self.advertised.1).contains(&version);
         stable || version > self.advertised.1 && version <= self.versions(metadata).1
     }
 }
 
-/// Calls a handler. Requests that only other nodes send to a controller need ClusterAction on the cluster; that is checked here, so that no handler
-/// has to.
+/// Calls a handler. Requests that only other nodes send to a controller need ClusterAction on the cluster; that is
+/// checked here, so that no handler has to.
 macro_rules! serve {
     (Controller, $cx:ident, $answering:expr) => {
         if $cx.allows(Operation::ClusterAction, Resource::Cluster) {
@@ -282,8 +300,8 @@ apis! {
 /// API keys with their last unstable version, which Kafka may still change: InitProducerId v6 (KIP-939).
 const UNSTABLE: &[(i16, i16)] = &[(22, 6)];
 
-/// API keys that are served but not listed by ApiVersions: GetTelemetrySubscriptions and PushTelemetry, as in Kafka without a plugin for client
-/// metrics.
+/// API keys that are served but not listed by ApiVersions: GetTelemetrySubscriptions and PushTelemetry, as in Kafka
+/// without a plugin for client metrics.
 pub const UNADVERTISED: &[i16] = &[71, 72];
 
 /// Return value of a handler: usually just the response `T`.
@@ -312,7 +330,8 @@ impl<T: Message> IntoOutcome<T> for Reply<T> {
     }
 }
 
-/// When a controller stops, it is unknown whether its last commands were carried out. Any response could be wrong, so the connection is closed.
+/// When a controller stops, it is unknown whether its last commands were carried out. Any response could be wrong, so
+/// the connection is closed.
 impl<T: Message> IntoOutcome<T> for Result<T, Stopped> {
     fn into_outcome(self, prefix: Prefix, pause_ms: i32) -> Outcome {
         match self {
@@ -344,15 +363,17 @@ pub fn may_answer_much(frame: &[u8]) -> bool {
     !is_produce(frame) && memory::is_needed(frame)
 }
 
+/// Whether a frame is a Produce request. This reads only the API key, which is its first two bytes.
 pub fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ProduceRequest::KEY.to_be_bytes())
 }
 
-/// Memory limit for decoding a large Produce request on a thread that also serves other clients. It is enough for some thousand partitions.
+/// Memory limit for decoding a large Produce request on a thread that also serves other clients. It is enough for some
+/// thousand partitions.
 const QUICKLY_DECODED: usize = 256 << 10;
 
-/// Handles one request frame. As in Kafka, an unsupported key or version closes the connection. Only ApiVersions responds with its supported versions
-/// instead.
+/// Handles one request frame. As in Kafka, an unsupported key or version closes the connection. Only ApiVersions
+/// responds with its supported versions instead.
 pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
     if frame.len() <= LARGE_FRAME {
         let _memory = if memory::is_needed(&frame) {
@@ -363,13 +384,15 @@ pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) ->
         return answer_here(services, peer, frame).await;
     }
     if is_produce(&frame) {
-        // The records are written as they are, so their size does not matter here. Only a request with very many partitions takes long to decode.
+        // The records are written as they are, so their size does not matter here. Only a request with very many
+        // partitions takes long to decode.
         match begin_within(QUICKLY_DECODED, services, peer, frame.clone()) {
             Ok(answering) => return answering.await,
             Err(Refused::Outcome(outcome)) => return outcome,
             Err(Refused::OverBudget) => {}
         }
     }
+    // Other large requests are handled on threads of their own, so that they do not delay small ones.
     let (services, peer) = (services.clone(), peer.clone());
     let answered = aside(async move {
         let _memory = memory::share(&peer, &frame).await;
@@ -379,6 +402,7 @@ pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) ->
     answered.await.unwrap_or_else(closed)
 }
 
+/// Decodes and handles a request on the current runtime.
 async fn answer_here(services: &Services, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
     match begin(services, peer, frame) {
         Ok(answering) => answering.await,
@@ -388,6 +412,7 @@ async fn answer_here(services: &Services, peer: &Arc<Peer>, frame: Bytes) -> Out
 
 /// Why the work on a request has not begun.
 enum Refused {
+    /// The request cannot be handled. This says whether it gets a response or the connection is closed.
     Outcome(Outcome),
     /// Decoding the request takes more memory than `budget` allows.
     OverBudget,

@@ -1,4 +1,8 @@
 //! OffsetCommit (key 8, v2–10): commits offsets of a group. From v10 on, topics are named by id.
+//!
+//! This handler removes the topics that the client may not read and the partitions that do not exist. The group
+//! coordinator gets the rest, and replies once the offsets are committed in `__consumer_offsets`. So one request can
+//! succeed for some partitions and fail for others.
 
 use crate::handling::rows::Rows;
 use crate::services::{Coordination, Metadata, only};
@@ -55,7 +59,8 @@ pub async fn handle(
         let command = Command::Commit(cx.client(), request.clone());
         let judged = coordinators.of_group(&request.group_id, command, only!(Commit)).await;
         let response = answer_to_commit(&metadata.config(), &request, judged.flatten());
-        // If nothing was refused before, the coordinator's response is complete. Otherwise both are merged into one row per topic.
+        // If nothing was refused before, the coordinator's response is complete. Otherwise both are merged into one row
+        // per topic.
         if answered.is_empty() {
             return response;
         }
@@ -68,9 +73,11 @@ pub async fn handle(
     }
 }
 
+/// The partitions of a request that their topic does not have.
 type Missing = Vec<OffsetCommitRequestPartition>;
 
-/// Returns the topic with its name, its id and its existing partitions, and separately the partitions that do not exist.
+/// Returns the topic with its name, its id and its existing partitions, and separately the partitions that do not
+/// exist.
 fn known(
     cx: &Context,
     image: &Image,

@@ -1,4 +1,7 @@
 //! OffsetDelete (key 47, v0): deletes a group's committed offsets for topics that it no longer reads.
+//!
+//! The client needs Delete on the group and Read on each topic. Partitions that are unknown or forbidden get their
+//! errors here, and the coordinator sees only the others.
 
 use crate::handling::rows::Rows;
 use crate::services::{Coordination, Metadata, only};

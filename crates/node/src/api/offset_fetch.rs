@@ -1,5 +1,10 @@
-//! OffsetFetch (key 9, v1–10): the committed offsets of groups. Up to v7 a request names one group, later versions several. From v10 on, topics are
-//! named by id.
+//! OffsetFetch (key 9, v1–10): the committed offsets of groups. Up to v7 a request names one group, later versions
+//! several. From v10 on, topics are named by id.
+//!
+//! A partition without a committed offset gets -1 and no error. With `require_stable`, one with an offset in an open
+//! transaction gets UNSTABLE_OFFSET_COMMIT, and the consumer retries (KIP-447).
+//!
+//! Older requests are converted to the format with several groups, and their responses are converted back.
 
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
@@ -17,6 +22,7 @@ use ottla_schema::offset_fetch_response::{
 };
 use std::collections::{HashMap, HashSet};
 
+/// First version that can ask for several groups at once (KIP-709).
 const FIRST_VERSION_WITH_GROUPS: i16 = 8;
 const FIRST_VERSION_WITH_IDS: i16 = 10;
 /// First version with an error code for the whole response. Older ones report errors only for each partition.
@@ -58,12 +64,13 @@ pub async fn handle(
     }
 }
 
-/// Offsets that a request has asked for so far. Each is returned only once, because its metadata can be a thousand times as long as the part of the
-/// request that names it.
+/// Offsets that a request has asked for so far. Each is returned only once, because its metadata can be a thousand
+/// times as long as the part of the request that names it.
 #[derive(Default)]
 struct Asked {
     /// Groups for which all offsets were requested.
     whole: HashSet<CompactString>,
+    /// The partitions that were requested, by group and by the name and id of their topic.
     partitions: HashMap<CompactString, HashMap<(CompactString, Uuid), HashSet<PartitionId>>>,
 }
 
@@ -93,6 +100,8 @@ fn named(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
     }
 }
 
+/// The offsets of one group. If the request asks for all of them, topics that the client may not describe are left out.
+/// If it names such a topic, that topic gets an error.
 async fn fetch(
     cx: &Context,
     metadata: &Metadata,
@@ -155,6 +164,7 @@ fn without_unknown(image: &Image, topics: &mut Vec<OffsetFetchRequestTopics>) ->
     unknown.map(|topic| failed(topic, ErrorCode::UnknownTopicId)).collect()
 }
 
+/// The entry for a topic whose offsets cannot be returned: -1 and the error for each partition.
 fn failed(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
     let row = |partition_index: &i32| OffsetFetchResponsePartitions {
         partition_index: *partition_index,
@@ -170,6 +180,8 @@ fn failed(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchRespo
     }
 }
 
+/// The result for a group that fails as a whole. `topics` is given only for v1, which needs the error in each
+/// partition.
 fn group_error(
     group_id: CompactString,
     topics: Option<Vec<OffsetFetchRequestTopics>>,

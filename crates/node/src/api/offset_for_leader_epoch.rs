@@ -1,5 +1,9 @@
-//! OffsetForLeaderEpoch (key 23, v2–4): the end offset of a leader epoch, with which followers and consumers find the point where logs diverge
-//! (KIP-320).
+//! OffsetForLeaderEpoch (key 23, v2–4): the end offset of a leader epoch, with which followers and consumers find the
+//! point where logs diverge (KIP-320).
+//!
+//! The client names the epoch of the last record that it has. The leader returns the largest epoch of its own that is
+//! not above that one, and the offset at which it ends. If the client's position is beyond that offset, it has records
+//! that the leader does not have.
 
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
@@ -40,7 +44,8 @@ pub async fn handle(
         }
         let mut results = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
-            // A request may name hundreds of thousands of partitions, so other clients on this thread get their turn in between.
+            // A request may name hundreds of thousands of partitions, so other clients on this thread get their turn in
+            // between.
             consume_budget().await;
             let found = find(partitions, &image, &topic.topic, &asked);
             let nothing = EpochEndOffset {
@@ -71,6 +76,7 @@ pub async fn handle(
     }
 }
 
+/// Answers for one partition. Only the leader may, because the log of a follower could itself have diverged.
 fn find(
     partitions: &Partitions,
     image: &Image,

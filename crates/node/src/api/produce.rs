@@ -1,7 +1,17 @@
 //! Produce (key 0, v3–13): appends batches to the partitions that this broker leads.
 //!
-//! The requests of a connection are appended in their order. While one request waits for followers, the next one may be appended. Version 0 is
-//! advertised because old producers look for it, but no client sends it.
+//! The requests of a connection are appended in their order. While one request waits for followers, the next one may be
+//! appended. Version 0 is advertised because old producers look for it, but no client sends it.
+//!
+//! The handler takes these steps:
+//!
+//! 1. Check the request as a whole, and verify its transaction if it has one.
+//! 2. Append each batch, or note its error. A batch that takes long to validate is put aside and appended last.
+//! 3. Flush the logs for which `flush.messages` demands it.
+//! 4. With `acks=all`, wait until the high watermarks have passed the batches, for at most `timeout_ms`.
+//!
+//! With `acks=1` the response is sent after step 3, and with `acks=0` there is none. An error in step 4 does not take
+//! the batch out of the log, so the producer cannot tell whether it will be committed.
 
 mod transactional;
 
@@ -91,12 +101,14 @@ pub async fn handle(
         }
     }
     let (to_flush, to_commit, is_numbered) = (appender.to_flush, appender.to_commit, appender.is_numbered);
+    // The records are released before any waiting, so that their receive buffer can be used again.
     drop(request.topic_data);
     if !to_flush.is_empty() {
         flush(partitions, to_flush, &mut response).await;
     }
     if request.acks == 0 {
-        // Without a response the client would not learn of a throttle time, so the request quota does not count this request.
+        // Without a response the client would not learn of a throttle time, so the request quota does not count this
+        // request.
         cx.peer.exempt();
         return unanswered(&response);
     }
@@ -126,8 +138,8 @@ fn may_write_in_transaction(cx: &Context, request: &ProduceRequest) -> bool {
     cx.allows(Operation::Write, Resource::TransactionalId(id))
 }
 
-/// Largest response, in bytes of memory, that may wait for followers while the connection handles its next requests. A connection may have a hundred
-/// of them. A response for some hundred partitions fits.
+/// Largest response, in bytes of memory, that may wait for followers while the connection handles its next requests. A
+/// connection may have a hundred of them. A response for some hundred partitions fits.
 const MOST_LATER: usize = 64 << 10;
 
 /// Approximate memory that the response uses, in bytes.
@@ -178,17 +190,19 @@ fn refuse_whole(request: &ProduceRequest, rejection: &Rejection) -> Reply<Produc
     }
 }
 
-/// Semaphores for validating batches that may take long, each with the maximum work that it allows for one batch (see `validate::validate_within`).
+/// Semaphores for validating batches that may take long, each with the maximum work that it allows for one batch (see
+/// `validate::validate_within`).
 ///
-/// A malicious batch of some kilobytes can take seconds to validate. So each batch is first tried with a limit that is enough for honest producers. A
-/// batch that needs more starts again under the second semaphore, where expensive batches delay only each other. Each validation may use 128 MiB of
-/// memory.
+/// A malicious batch of some kilobytes can take seconds to validate. So each batch is first tried with a limit that is
+/// enough for honest producers. A batch that needs more starts again under the second semaphore, where expensive
+/// batches delay only each other. Each validation may use 128 MiB of memory.
 static TURNS: [(Semaphore, u64); 2] = [
     (Semaphore::const_new(8), 64 << 20),
     (Semaphore::const_new(2), validate::ANY_WORK),
 ];
 
-/// Validates a batch on a blocking thread, so that a closed connection or a stopping node does not have to wait for the end of the validation.
+/// Validates a batch on a blocking thread, so that a closed connection or a stopping node does not have to wait for the
+/// end of the validation.
 async fn validate_aside(partition: &Arc<Partition>, records: &Bytes, now: Timestamp) -> Result<Accepted, Rejection> {
     for (turns, most) in &TURNS {
         // The semaphores are never closed, so this always returns a permit.
@@ -218,7 +232,8 @@ fn answer_at(
     response.responses.get_mut(topic)?.partition_responses.get_mut(index)
 }
 
-/// Maximum number of requests that flush at the same time. Each uses a blocking thread, and some must remain for other work such as the controller's.
+/// Maximum number of requests that flush at the same time. Each uses a blocking thread, and some must remain for other
+/// work such as the controller's.
 static FLUSHING: Semaphore = Semaphore::const_new(128);
 
 /// Flushes the logs of these batches before they are acknowledged, as `flush.messages` requires.
@@ -241,8 +256,8 @@ async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut P
     }
 }
 
-/// Waits until all in-sync replicas have these batches, and adds errors to the response. The batches are in the log already, so the order of waiting
-/// does not matter.
+/// Waits until all in-sync replicas have these batches, and adds errors to the response. The batches are in the log
+/// already, so the order of waiting does not matter.
 async fn wait_for_followers(to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
     for ToCommit {
         partition,
@@ -261,7 +276,8 @@ async fn wait_for_followers(to_commit: Vec<ToCommit>, deadline: Instant, respons
     }
 }
 
-/// Position of a partition in the request and in its response: index of the topic, and index of the partition within the topic.
+/// Position of a partition in the request and in its response: index of the topic, and index of the partition within
+/// the topic.
 type PositionInRequest = (usize, usize);
 
 /// A batch that has to be validated on another thread before it is appended.
@@ -311,15 +327,17 @@ struct Appender<'a> {
     to_append: Vec<ToAppend>,
     to_flush: Vec<ToFlush>,
     to_commit: Vec<ToCommit>,
-    /// Whether a batch that waits for followers has sequence numbers. Then the connection handles its next request only after the response to this
-    /// one, as in Kafka.
+    /// Whether a batch that waits for followers has sequence numbers. Then the connection handles its next request only
+    /// after the response to this one, as in Kafka.
     ///
-    /// If this leader fails, at most one such batch has no response, and the next leader recognizes it when the producer sends it again. With several
-    /// such batches, the next leader could accept later ones, forget the earlier ones, and refuse their retries forever.
+    /// If this leader fails, at most one such batch has no response, and the next leader recognizes it when the
+    /// producer sends it again. With several such batches, the next leader could accept later ones, forget the earlier
+    /// ones, and refuse their retries forever.
     is_numbered: bool,
 }
 
 impl Appender<'_> {
+    /// Appends the batches for one topic. `place` is the index of the topic in the request.
     fn append_topic(&mut self, place: usize, topic: &TopicProduceData) -> TopicProduceResponse {
         let found = meant(self.image, topic);
         let name = found.map_or(&topic.name, |found| &found.name).clone();
@@ -345,6 +363,7 @@ impl Appender<'_> {
         }
     }
 
+    /// Checks and appends the batch for one partition. The order of the checks decides which error a client gets.
     fn append(
         &mut self,
         topic: &str,
@@ -388,6 +407,8 @@ impl Appender<'_> {
         }
     }
 
+    /// Validates a batch that was put aside, and appends it. The leader may have changed meanwhile, so the partition
+    /// checks its role again.
     async fn append_large(&mut self, large: &ToAppend) -> Result<Appended, Refusal> {
         let now = self.partitions.clock.now();
         let accepted = validate_aside(&large.partition, &large.records, now).await;
@@ -399,7 +420,8 @@ impl Appender<'_> {
         self.note(&large.partition, large.records.len(), large.place, appended)
     }
 
-    /// Updates the metrics for a batch of `size` bytes, and remembers whether the response has to wait for a flush or for followers.
+    /// Updates the metrics for a batch of `size` bytes, and remembers whether the response has to wait for a flush or
+    /// for followers.
     fn note(
         &mut self,
         partition: &Arc<Partition>,
@@ -412,6 +434,7 @@ impl Appender<'_> {
             partition.traffic.failed_to_produce.add(1);
             Refusal::new(rejection, partition.log_start())
         })?;
+        // An idempotent producer has sent this batch before. It gets the offsets of that time, and nothing was written.
         if !appended.duplicate {
             partition.traffic.bytes_in.add(size as u64);
             let messages = appended.last_offset - appended.first_offset + 1;
@@ -438,7 +461,9 @@ impl Appender<'_> {
 struct Refusal {
     code: ErrorCode,
     message: Option<CompactString>,
+    /// The records of the batch that caused the error, each with its reason (KIP-467).
     records: Vec<BatchIndexAndErrorMessage>,
+    /// The log start offset, or -1. A producer sees from it whether its earlier records were removed by retention.
     log_start: i64,
 }
 
@@ -454,6 +479,7 @@ impl From<ErrorCode> for Refusal {
 }
 
 impl Refusal {
+    /// For a batch that the partition or its log has refused.
     fn new(rejection: Rejection, log_start: i64) -> Refusal {
         let message = rejection.client_message().map(CompactString::from);
         let told = rejection.records.into_iter().map(|record| BatchIndexAndErrorMessage {
@@ -469,7 +495,8 @@ impl Refusal {
     }
 }
 
-/// Whether the response includes the log start offset. Kafka reports it with errors of the records, not with errors of the partition.
+/// Whether the response includes the log start offset. Kafka reports it with errors of the records, not with errors of
+/// the partition.
 fn tells_log_start(code: ErrorCode) -> bool {
     !matches!(
         code,
@@ -483,6 +510,7 @@ fn tells_log_start(code: ErrorCode) -> bool {
     )
 }
 
+/// The entry for one partition. The append time is -1 unless the topic uses LogAppendTime.
 fn encode(index: i32, appended: Result<Appended, Refusal>) -> PartitionProduceResponse {
     match appended {
         Ok(appended) => PartitionProduceResponse {
@@ -521,7 +549,8 @@ fn unanswered(response: &ProduceResponse) -> Reply<ProduceResponse> {
 /// First version whose response names current leaders.
 const FIRST_WITH_LEADERS: i16 = 10;
 
-/// Adds the current leaders of partitions that this broker does not lead, so that the producer need not ask for metadata first (KIP-951).
+/// Adds the current leaders of partitions that this broker does not lead, so that the producer need not ask for
+/// metadata first (KIP-951).
 fn name_leaders(metadata: &Metadata, peer: &Peer, version: i16, image: &Image, response: &mut ProduceResponse) {
     if version < FIRST_WITH_LEADERS {
         return;

@@ -1,4 +1,7 @@
 //! PushTelemetry (key 72, v0): receives metrics of a client (KIP-714) and discards them.
+//!
+//! The request is still checked against the client's subscription, so that the client gets the errors on which the
+//! protocol relies.
 
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;

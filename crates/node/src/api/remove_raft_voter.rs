@@ -33,6 +33,7 @@ fn refused(refusal: Refusal) -> RemoveRaftVoterResponse {
     }
 }
 
+/// Why the request is refused. A request that passes all checks gets VOTER_NOT_FOUND, whichever voter it names.
 fn why_not(quorum: &QuorumHandle, request: &RemoveRaftVoterRequest) -> Refusal {
     let named = (request.voter_id, request.voter_directory_id);
     let cluster = request.cluster_id.as_ref();

@@ -1,4 +1,5 @@
-//! SaslAuthenticate (key 36, v0–2) outside of a login, which is an error. Requests that belong to a login are handled in `authentication.rs`.
+//! SaslAuthenticate (key 36, v0–2) outside of a login, which is an error. Requests that belong to a login are handled
+//! in `authentication.rs`.
 
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;

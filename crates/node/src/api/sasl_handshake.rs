@@ -1,4 +1,5 @@
-//! SaslHandshake (key 17, v0–1) outside of a login, which is an error. Requests that begin a login are handled in `authentication.rs`.
+//! SaslHandshake (key 17, v0–1) outside of a login, which is an error. Requests that begin a login are handled in
+//! `authentication.rs`.
 
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;

@@ -1,4 +1,7 @@
 //! SyncGroup (key 14, v0–5): the leader sends the assignment, and each member receives its part.
+//!
+//! This is the second phase of a rebalance in the classic protocol, after JoinGroup. The responses to the other members
+//! wait until the leader's request has arrived.
 
 use crate::services::{Coordination, only};
 use crate::session::context::Context;

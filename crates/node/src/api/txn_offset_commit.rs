@@ -1,6 +1,11 @@
-//! TxnOffsetCommit (key 28, v0–5): commits offsets of a group as part of a transaction. They take effect when the transaction is committed.
+//! TxnOffsetCommit (key 28, v0–5): commits offsets of a group as part of a transaction. They take effect when the
+//! transaction is committed.
 //!
-//! From v5 on, this request also adds the group's offsets to the transaction. Older producers have done that with AddOffsetsToTxn.
+//! From v5 on, this request also adds the group's offsets to the transaction. Older producers have done that with
+//! AddOffsetsToTxn.
+//!
+//! The offsets are written to `__consumer_offsets` as a transactional batch of the producer. So the transaction is
+//! verified first, as for Produce, and its marker later decides whether they count.
 
 use crate::coordinator::transactional::Within;
 use crate::handling::enlisting::{Ability, Writer, Written, enlist};
@@ -132,6 +137,7 @@ fn merge(answered: &mut Rows<CompactString, TxnOffsetCommitResponseTopic>, topic
     row.partitions.extend(topic.partitions);
 }
 
+/// Verifies the transaction, and has the group coordinator write the offsets. An error applies to all of them.
 async fn commit(
     cx: &Context,
     partitions: &Partitions,

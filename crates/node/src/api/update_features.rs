@@ -1,4 +1,6 @@
 //! UpdateFeatures (key 57, v0–2): changes the levels of the cluster's features (KIP-584).
+//!
+//! The controller checks the new levels and writes them to the metadata log. Clients see the result in ApiVersions.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Controlled, ControllerAccess};

@@ -1,7 +1,8 @@
-//! UpdateRaftVoter (key 82, v0): a voter of the metadata quorum reports its new endpoints and supported versions (KIP-853).
+//! UpdateRaftVoter (key 82, v0): a voter of the metadata quorum reports its new endpoints and supported versions
+//! (KIP-853).
 //!
-//! The only voter here is the leader itself, so no other node can send a valid request. Kafka's controller ends its process if another node sends
-//! this with the leader's id; this one refuses the request.
+//! The only voter here is the leader itself, so no other node can send a valid request. Kafka's controller ends its
+//! process if another node sends this with the leader's id; this one refuses the request.
 
 use crate::handling::quorum_requests;
 use crate::quorum::active_controller::{QuorumHandle, Stopped};
@@ -58,6 +59,7 @@ fn why_not(quorum: &QuorumHandle, request: &UpdateRaftVoterRequest) -> ErrorCode
     }
 }
 
+/// Whether the voter's range of supported levels includes the quorum's `kraft.version`.
 fn knows(range: &KRaftVersionFeature, version: i16) -> bool {
     range.min_supported_version >= 0 && (range.min_supported_version..=range.max_supported_version).contains(&version)
 }

@@ -1,7 +1,8 @@
-//! Vote (key 52, v0–2): a candidate asks for this node's vote, to become the leader of the metadata quorum (KIP-595, with pre-votes of KIP-996).
+//! Vote (key 52, v0–2): a candidate asks for this node's vote, to become the leader of the metadata quorum (KIP-595,
+//! with pre-votes of KIP-996).
 //!
-//! This node is the only voter and always leads, so it grants no vote and names itself as the leader. A later epoch does not change that, because no
-//! node can win it without this vote.
+//! This node is the only voter and always leads, so it grants no vote and names itself as the leader. A later epoch
+//! does not change that, because no node can win it without this vote.
 
 use crate::handling::quorum_requests;
 use crate::handling::quorum_requests::{name_leader, only_partition};
@@ -36,6 +37,7 @@ fn refused(error: ErrorCode) -> VoteResponse {
     }
 }
 
+/// Checks that the request is valid and meant for this node. Even a valid one gets no vote, only no error.
 fn check(quorum: &QuorumHandle, voter_id: i32, candidacy: &vote_request::PartitionData) -> Result<(), ErrorCode> {
     let (last, epoch) = (candidacy.last_offset_epoch, candidacy.replica_epoch);
     // A pre-vote keeps the sender's current epoch, which may have records; the epoch of a real candidate is new.

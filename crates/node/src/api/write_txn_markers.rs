@@ -1,4 +1,8 @@
-//! WriteTxnMarkers (key 27, v1–2): a transaction coordinator ends a transaction by writing markers into the partitions that this broker leads.
+//! WriteTxnMarkers (key 27, v1–2): a transaction coordinator ends a transaction by writing markers into the partitions
+//! that this broker leads.
+//!
+//! The response waits until the markers are committed. `coordinator/marker_writer.rs` does the work, and
+//! `coordinator/markers.rs` is the sending side.
 
 use crate::coordinator::marker_writer::denied;
 use crate::services::Coordination;
@@ -12,7 +16,8 @@ pub async fn handle(
     coordinators: &Coordination,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    // Administrators send this request to abort a hanging transaction, and need Alter. Other brokers need ClusterAction.
+    // Administrators send this request to abort a hanging transaction, and need Alter. Other brokers need
+    // ClusterAction.
     let is_allowed =
         cx.would_allow(Operation::Alter, Resource::Cluster) || cx.allows(Operation::ClusterAction, Resource::Cluster);
     if is_allowed {

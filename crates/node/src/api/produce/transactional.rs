@@ -1,4 +1,7 @@
 //! Checks transactional batches in a Produce request. Requests without such batches skip all of this.
+//!
+//! The transaction coordinator is asked before anything is appended (`handling/enlisting.rs`). The result is a `Proof`
+//! for each batch, which the log checks when it appends the batch.
 
 use crate::api::produce::{PositionInRequest, Refusal, is_kept_from, meant};
 use crate::handling::enlisting::{Ability, Writer, Written, enlist};
@@ -25,6 +28,8 @@ pub enum Transactional {
 }
 
 impl Transactional {
+    /// Looks at the header of the first batch for each partition. Fails if there is a transactional batch but the
+    /// request has no transactional id.
     pub fn of(request: &ProduceRequest) -> Result<Transactional, Rejection> {
         let mut found = Transactional::No;
         for partition in request.topic_data.iter().flat_map(|topic| &topic.partition_data) {
@@ -45,6 +50,7 @@ impl Transactional {
     }
 }
 
+/// The header of the first batch for a partition, if that batch is transactional.
 fn transactional_header(partition: &PartitionProduceData) -> Option<BatchHeader> {
     let Some(Records::Bytes(records)) = &partition.records else {
         return None;
@@ -80,7 +86,8 @@ impl Proofs {
         };
         let (mut places, mut written) = (Vec::new(), Vec::new());
         for (at, topic) in request.topic_data.iter().enumerate() {
-            // Topics that the client may not write to are left out, because the transaction's end writes a marker into each of its partitions.
+            // Topics that the client may not write to are left out, because the transaction's end writes a marker into
+            // each of its partitions.
             let is_writable = |found: &Arc<Topic>| {
                 !is_kept_from(cx, &found.name) && cx.would_allow(Operation::Write, Resource::Topic(&found.name))
             };
@@ -98,7 +105,8 @@ impl Proofs {
         Proofs(places.into_iter().zip(proven).collect())
     }
 
-    /// The proof for the batch at this position of the request.
+    /// The proof for the batch at this position of the request. It is `Proof::Missing` if the coordinator was not asked
+    /// about the batch.
     pub fn at(&self, place: PositionInRequest, version: i16) -> Result<Proof, Refusal> {
         let found = self.0.binary_search_by_key(&place, |(place, _)| *place);
         let proof = found.ok().and_then(|found| self.0.get(found));
@@ -116,7 +124,8 @@ pub fn several() -> Refusal {
     }
 }
 
-/// The partition and first sequence number of a transactional batch. Errors in other batches are reported when they are appended.
+/// The partition and first sequence number of a transactional batch. Errors in other batches are reported when they are
+/// appended.
 fn written_by(partitions: &Partitions, image: &Image, topic: Uuid, data: &PartitionProduceData) -> Option<Written> {
     let header = transactional_header(data).filter(BatchHeader::has_producer_id)?;
     Some(Written {
@@ -125,8 +134,8 @@ fn written_by(partitions: &Partitions, image: &Image, topic: Uuid, data: &Partit
     })
 }
 
-/// Translates an error from the transaction's coordinator. Old producers give up after errors that are only temporary. With NotEnoughReplicas they
-/// retry, and do not look for another leader.
+/// Translates an error from the transaction's coordinator. Old producers give up after errors that are only temporary.
+/// With NotEnoughReplicas they retry, and do not look for another leader.
 fn refusal(error: ErrorCode, version: i16) -> Refusal {
     let passes = match error {
         ErrorCode::NetworkException
