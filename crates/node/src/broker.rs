@@ -1,4 +1,13 @@
-//! Builds a node from all its parts, starts it, and stops it in reverse order. This is the only file that knows every module.
+//! Builds a node from all its parts, starts it, and stops it in reverse order. This is the only file that knows every
+//! module.
+//!
+//! A node starts in this order:
+//!
+//! 1. It binds its sockets and locks its log dirs, so that a port or folder in use ends the start early.
+//! 2. It opens the metadata log and reads it to its end.
+//! 3. A controller begins to serve its listeners.
+//! 4. A broker registers, opens its logs, and waits until the controller has unfenced it.
+//! 5. The listeners for clients are served, and the start-up lines are printed.
 
 mod announcing;
 mod changes;
@@ -69,7 +78,8 @@ const OTHER_THREADS: usize = 8;
 /// Why a node does not start, as one line for the person who started it.
 pub type Failure = String;
 
-/// Runs a node until it is told to stop. `startup_lines`: the log lines by which test tools and scripts recognize that it is ready.
+/// Runs a node until it is told to stop. `startup_lines`: the log lines by which test tools and scripts recognize that
+/// it is ready.
 pub fn run(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<(), Failure> {
     let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get());
     let workers = workers(&config, threads);
@@ -79,14 +89,16 @@ pub fn run(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) 
         .enable_all()
         .build()
         .map_err(|error| format!("no threads to work with: {error}"))?;
-    // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this node right after it.
+    // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this node
+    // right after it.
     let ended = runtime.block_on(async { serve(config, logging, startup_lines, system::asked_to_stop()?).await });
     // All data is on disk by now, so the threads that are still blocked need not be awaited.
     runtime.shutdown_background();
     ended
 }
 
-/// Runs a node until it is told to `stop`, which may come at any time.
+/// Runs a node until it is told to `stop`, which may come at any time. Unlike `run`, this uses the caller's runtime and
+/// handles no signals.
 pub async fn serve(
     config: BrokerConfig,
     logging: Logging,
@@ -107,16 +119,17 @@ pub async fn serve(
     Ok(())
 }
 
-/// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking thread, so that the node can be
-/// stopped while it waits for an identity provider or a KDC.
+/// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking
+/// thread, so that the node can be stopped while it waits for an identity provider or a KDC.
 async fn check_logins(config: &BrokerConfig) -> Result<(), Failure> {
     let entrances = [Entrance::to_controllers(config), Entrance::to_brokers(config)];
     let checked = system::spawn_blocking(move || entrances.iter().try_for_each(Entrance::check));
     checked.await.map_err(|error| error.to_string())?
 }
 
-/// Number of worker threads. A node that is only a controller handles one command after the other, and waking a second thread costs more than it
-/// helps. A broker has more threads than cores, because they may wait for a socket or for a page of a file.
+/// Number of worker threads. A node that is only a controller handles one command after the other, and waking a second
+/// thread costs more than it helps. A broker has more threads than cores, because they may wait for a socket or for a
+/// page of a file.
 fn workers(config: &BrokerConfig, threads: usize) -> usize {
     if config.roles.broker { (2 * threads).max(4) } else { 1 }
 }
@@ -137,14 +150,17 @@ struct Node {
 /// The parts of a node that only a broker needs.
 struct Broker {
     lifecycle: Arc<Lifecycle>,
+    /// Set to true to end the background tasks in `chores`.
     stop_chores: watch::Sender<bool>,
     chores: Tasks<()>,
+    /// Notified if a failed log dir could not be reported to the controller in time. The node then stops.
     cut_off: Arc<Notify>,
     groups: Arc<GroupCoordinators>,
     transactions: Arc<TransactionCoordinators>,
 }
 
 impl Node {
+    /// Resolves when the node serves its clients. The module comment lists the steps.
     async fn start(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<Node, Failure> {
         let open_files = OpenFiles::share(limits::raise_open_files());
         let clock: SharedClock = SystemClock::start().map_err(|error| format!("no thread for the clock: {error}"))?;
@@ -175,6 +191,7 @@ impl Node {
             let mut observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone());
             services.metadata.published.wait_for(image.offset).await;
             if lacks_keys {
+                // The dynamic configs are applied by now, so the stores have to be readable.
                 read_stores(&services.metadata.config())?;
             }
             // Register the controller before clients are served, so that they find it in the metadata.
@@ -190,7 +207,8 @@ impl Node {
             let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request).transpose()?;
             let (of_controller, of_broker) = sockets.into_iter().partition(|bound| bound.controller);
-            // The controller's listener opens first, because other brokers need the controller even if the logs of this broker take long to open.
+            // The controller's listener opens first, because other brokers need the controller even if the logs of this
+            // broker take long to open.
             let listening = Listening::start(of_controller, &services, open_files.connections).await;
             let watching = watchers.map(|socket| Watching::start(socket, &services, listening.connections(), own));
             let broker = match request {
@@ -242,6 +260,7 @@ impl Node {
         if let Some(watching) = self.watching {
             watching.stop().await;
         }
+        // Metadata changes and replication end before the logs are closed, so that nothing writes to them any more.
         self.observing.stop();
         self.fetchers.stop().await;
         self.engine.stop().await;
@@ -262,7 +281,8 @@ impl Node {
 }
 
 impl Broker {
-    /// Registers the broker with the controller at once, and resolves when the logs are open and the broker is unfenced.
+    /// Registers the broker with the controller at once, and resolves when the logs are open and the broker is
+    /// unfenced.
     async fn start(
         request: BrokerRegistrationRequest,
         timing: Timing,
@@ -279,10 +299,12 @@ impl Broker {
         );
         let lifecycle = lifecycle.await.map_err(|refused| refusal(refused, &config, services))?;
         observing.hosts(lifecycle.broker_epoch()).await?;
+        // Open transactions are noted now, before clients can connect and begin new ones.
         let hanging = chores::hanging(services).find();
         let lifecycle = Arc::new(lifecycle);
         join(&lifecycle, &request.log_dirs, services, fetchers).await;
-        // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as they can connect.
+        // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as
+        // they can connect.
         let serves = |image: &Image| image.broker(config.node_id).filter(|broker| !broker.fenced).map(drop);
         if !lifecycle.ready().await || services.metadata.published.wait_until(serves).await.is_none() {
             return Err("the controller stopped before this broker was ready".into());
@@ -307,8 +329,8 @@ impl Broker {
         })
     }
 
-    /// Stops the broker. If `hands_over`, a controlled shutdown first moves its leaderships to other brokers. Returns the broker epoch for the clean
-    /// shutdown file.
+    /// Stops the broker. If `hands_over`, a controlled shutdown first moves its leaderships to other brokers. Returns
+    /// the broker epoch for the clean shutdown file.
     async fn stop(mut self, hands_over: bool) -> i64 {
         self.stop_chores.send_replace(true);
         while self.chores.join_next().await.is_some() {}
@@ -335,7 +357,8 @@ fn name_unserved_features(services: &Services, image: &Image) {
     }
 }
 
-/// Reports failed and cordoned log dirs to the controller, and starts to replicate from other brokers. `log_dirs` are the ids that were registered.
+/// Reports failed and cordoned log dirs to the controller, and starts to replicate from other brokers. `log_dirs` are
+/// the ids that were registered.
 async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fetchers: &Fetchers) {
     // The next heartbeat reports them to the controller. The start does not wait for it.
     let failed = registering::failed_since(log_dirs, services);
@@ -368,8 +391,9 @@ fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -
 
 /// Whether a key store or trust store that the configuration file names cannot be read.
 ///
-/// Dynamic configs may have replaced it since the file was written. So this is an error only if the node cannot read the metadata log first: because
-/// it has never been in a cluster, or because it needs the store to connect to its controller.
+/// Dynamic configs may have replaced it since the file was written. So this is an error only if the node cannot read
+/// the metadata log first: because it has never been in a cluster, or because it needs the store to connect to its
+/// controller.
 fn lacks_keys(config: &BrokerConfig) -> Result<bool, Failure> {
     let Err(failure) = read_stores(config) else {
         return Ok(false);
@@ -388,6 +412,7 @@ fn read_stores(config: &BrokerConfig) -> Result<(), Failure> {
     refused.into_iter().next().map_or(Ok(()), Err)
 }
 
+/// The heartbeat interval and the deadline for registering. The time until the deadline runs from this call.
 fn timing(config: &BrokerConfig) -> Timing {
     Timing {
         heartbeat_interval: milliseconds(config.broker_heartbeat_interval_ms().max(1)),
@@ -471,7 +496,8 @@ struct Opened {
     sockets: Vec<Bound>,
 }
 
-/// Opens the metadata log. Reading it may take long, so this runs on a blocking thread and the node can be stopped meanwhile.
+/// Opens the metadata log. Reading it may take long, so this runs on a blocking thread and the node can be stopped
+/// meanwhile.
 async fn start_cluster(opened: Opened, clock: SharedClock) -> Result<(Opened, Cluster), Failure> {
     let starting = system::spawn_blocking(move || {
         let cluster = Cluster::start(&opened.config, &opened.folders, &opened.sockets, &clock)?;

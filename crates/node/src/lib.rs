@@ -1,4 +1,17 @@
-//! A node: it listens, answers, replicates, coordinates and controls.
+//! A running node: a broker, a controller, or both. This crate connects the state machines of `ottla_decisions` and the
+//! logs of `ottla_disk` to sockets, tasks and clocks.
+//!
+//! Begin with `broker`, which creates and starts all parts. Or follow a request:
+//!
+//! - `net` reads its frame, and `session` knows who sent it and what that client may do.
+//! - `api` has its handler, which works with `services` and with the shared steps in `handling`.
+//! - `replication` appends and reads records, `coordinator` runs groups and transactions, and `quorum` runs or follows
+//!   the controller.
+//!
+//! In the background, `fetcher` copies partitions from their leaders, and `chores` sends heartbeats and applies
+//! retention and compaction. `monitoring` serves metrics, and `format` prepares log dirs.
+//!
+//! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
 #![cfg_attr(feature = "schedules", allow(dead_code))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]

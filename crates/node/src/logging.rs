@@ -1,4 +1,8 @@
-//! The log of this process: where it is written, and its levels, which can be changed while the process runs (BROKER_LOGGER configs).
+//! The log of this process: where it is written, and its levels, which can be changed while the process runs
+//! (BROKER_LOGGER configs).
+//!
+//! Levels are kept by Rust module. Kafka's tools name Java loggers instead, so `LOGGERS` maps the best known of those
+//! to the modules that do the same work here.
 
 mod lines;
 
@@ -20,6 +24,7 @@ const PROGRAM: &str = "ottla";
 
 /// The log of this process, with its current levels.
 pub struct Logging {
+    /// Replaces the filter of the running log.
     handle: reload::Handle<Targets, Registry>,
     /// Levels that were set, by module.
     set: Mutex<BTreeMap<String, LevelFilter>>,
@@ -40,6 +45,7 @@ impl Logging {
         }
     }
 
+    /// Changes the levels, and applies them to the running log.
     fn change(&self, change: impl FnOnce(&mut BTreeMap<String, LevelFilter>)) {
         let mut set = self.set.lock();
         change(&mut set);
@@ -101,8 +107,8 @@ const BESIDE_API: &[&str] = &["handling", "services", "session"];
 /// Stands for all modules of this program.
 const ALL: &str = "";
 
-/// Names of loggers, and the module whose level each one sets: the modules of this program that write to the log, and Kafka's loggers for the same
-/// work.
+/// Names of loggers, and the module whose level each one sets: the modules of this program that write to the log, and
+/// Kafka's loggers for the same work.
 const LOGGERS: &[(&str, &str)] = &[
     ("api", API),
     ("broker", "broker"),
@@ -141,6 +147,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ("org.apache.kafka.storage.internals.log.LogCleaner", "chores::cleaning"),
 ];
 
+/// The module whose level a logger name sets. A name that is not in `LOGGERS` is taken as a module name.
 fn module(logger: &str) -> &str {
     let found = LOGGERS.iter().find(|(name, _)| *name == logger);
     found.map_or(logger, |(_, module)| module)
@@ -162,6 +169,7 @@ impl Loggers for Logging {
         });
     }
 
+    /// The module inherits its level again. Only the log of denied requests returns to a default of its own.
     fn unset(&self, logger: &str) {
         self.change(|set| match module(logger) {
             module if module == AUDIT.0 => drop(set.insert(module.to_owned(), AUDIT.1)),

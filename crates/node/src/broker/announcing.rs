@@ -1,4 +1,5 @@
-//! The lines that a node prints when it is ready: its own line, and those of another program if a test tool waits for them.
+//! The lines that a node prints when it is ready: its own line, and those of another program if a test tool waits for
+//! them.
 
 use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::{StartedNode, StartupLines};
@@ -19,6 +20,7 @@ pub struct Announcement {
 }
 
 impl Announcement {
+    /// A node that is a broker names its listeners for clients. A pure controller names the controller's listeners.
     pub fn new(config: &BrokerConfig, sockets: &[Bound], startup_lines: StartupLines) -> Announcement {
         let told = sockets
             .iter()
@@ -43,6 +45,8 @@ impl Announcement {
         }
     }
 
+    /// Prints the lines. Call this only when clients can connect, because scripts take the lines as the signal to do
+    /// so.
     pub fn say(&self, now: Timestamp) {
         let node = StartedNode {
             id: self.id,

@@ -1,4 +1,7 @@
 //! Applies changes of the cluster's metadata to this broker, before requests see the new metadata.
+//!
+//! The order is: the configuration of this node, the partitions and their logs, the fetchers, and the coordinators.
+//! Each of them relies on those before it.
 
 use crate::broker::absolute;
 use crate::fetcher::Fetchers;
@@ -20,6 +23,7 @@ pub struct Changed {
 }
 
 impl Changed {
+    /// Also marks the cordoned log dirs from the configuration file. Partitions are left alone until `host` is called.
     pub fn new(services: Arc<Services>, fetchers: Arc<Fetchers>) -> Changed {
         let changed = Changed {
             services,
@@ -30,7 +34,8 @@ impl Changed {
         changed
     }
 
-    /// Called once the logs are open. From the next change on, which must cover the whole image, partitions follow the metadata.
+    /// Called once the logs are open. From the next change on, which must cover the whole image, partitions follow the
+    /// metadata.
     pub fn host(&self) {
         let (image, now) = (self.services.metadata.image(), self.services.process.clock.now());
         self.services.partitions.hosting.drop_what_left(&image, now);
@@ -74,8 +79,8 @@ impl Changed {
         let update = self.services.metadata.live().with(&for_all, &for_this);
         update.warnings.iter().for_each(|warning| warn!("{warning}"));
         let live = Arc::new(update.config);
-        // Key stores are read again even if only the files have changed, because setting the same location again asks for that. At a start, this
-        // replaces the stores from the configuration file with those that were set last.
+        // Key stores are read again even if only the files have changed, because setting the same location again asks
+        // for that. At a start, this replaces the stores from the configuration file with those that were set last.
         let refused = live
             .current()
             .read_stores(self.hosts.load(Ordering::Acquire))
@@ -96,6 +101,7 @@ impl ImageListener for Changed {
             ConfigResource::all_brokers(),
             ConfigResource::broker(self.services.metadata.node_id),
         ];
+        // The configuration comes first, because it has the defaults for the settings of the logs.
         let live = if own.iter().any(|resource| changes.configs.contains(resource)) {
             self.update_config(image)
         } else {
@@ -107,6 +113,8 @@ impl ImageListener for Changed {
         let now = self.services.process.clock.now();
         self.services.partitions.hosting.apply(image, changes, &live, now);
         self.fetchers.follow(image, changes);
+        // Coordinators come after the partitions, because they load their state from the partitions that this broker
+        // leads now.
         self.services.coordinators.groups.follow(image, changes);
         self.services.coordinators.transactions.follow(image, changes);
     }

@@ -14,7 +14,9 @@ use ottla_disk::log::FailedDir;
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc, watch};
 
-/// Starts all background tasks. `cut_off` is notified if a failed log dir could not be reported to any controller in time.
+/// Starts all background tasks. `cut_off` is notified if a failed log dir could not be reported to any controller in
+/// time. The caller ends the tasks through `stop` and then joins them. If a task that is wrapped in
+/// `critical_task::watch` panics, the node ends.
 pub fn start(
     hosting: &Arc<Hosting>,
     services: &Arc<Services>,
@@ -24,6 +26,7 @@ pub fn start(
     hanging: OpenTransactions,
 ) -> Tasks<()> {
     let mut chores = Tasks::new();
+    // The tasks that work on logs report a failed log dir here, and `failures::run` tells the controller.
     let (failed, failures) = mpsc::channel::<FailedDir>(16);
     let config = {
         let services = services.clone();

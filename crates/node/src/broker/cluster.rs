@@ -1,4 +1,5 @@
-//! Connects a node to its metadata log and its controller. Both are in this process if the node is a controller, else in another process.
+//! Connects a node to its metadata log and its controller. Both are in this process if the node is a controller, else
+//! in another process.
 
 use crate::broker::folders::Folders;
 use crate::broker::registering::controller_endpoints;
@@ -21,8 +22,11 @@ use tracing::{error, warn};
 
 /// The node's access to its metadata log and its controller.
 pub struct ClusterAccess {
+    /// The source of metadata records for this node's observer.
     pub log: Arc<dyn MetadataLog>,
+    /// Takes the requests that clients send for the controller, such as CreateTopics.
     pub controller: ControllerAt,
+    /// Takes this broker's own requests, such as heartbeats and ISR changes.
     pub channel: Arc<dyn ControllerChannel>,
 }
 
@@ -34,11 +38,15 @@ pub struct Cluster {
 
 /// The task that keeps the metadata log up to date.
 pub enum Engine {
+    /// This node is the controller and writes the log.
     Leads(Quorum),
+    /// This node is only a broker, and fetches the log from the controller.
     Follows(RemoteLog),
 }
 
 impl Cluster {
+    /// Opens the metadata log, and starts the controller or begins to follow it. This reads files, so it must run on a
+    /// blocking thread.
     pub fn start(
         config: &BrokerConfig,
         folders: &Folders,
@@ -91,6 +99,8 @@ impl Engine {
         }
     }
 
+    /// Ends the task and closes the metadata log. A failure is only logged, so that the node still closes its other
+    /// logs.
     pub async fn stop(self) {
         let stopped = match self {
             Engine::Leads(quorum) => quorum.stop().await,
@@ -112,8 +122,8 @@ fn lead(config: &BrokerConfig, folders: &Folders, sockets: &[Bound], clock: &Sha
     );
     let opened = opened.map_err(|error| error.to_string())?;
     opened.warnings.iter().for_each(|warning| warn!("{warning}"));
-    // The metadata log is empty although there are partitions, so it was probably lost. Starting a new cluster would rename all partition folders as
-    // strays.
+    // The metadata log is empty although there are partitions, so it was probably lost. Starting a new cluster would
+    // rename all partition folders as strays.
     if opened.replay.image().metadata_version().is_none()
         && let Some(partition) = folders.dirs.any_partition()
     {

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tracing::error;
 
+/// The metadata log is stored like partition 0 of a topic with this name.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The log dirs of this node, after the checks.
@@ -20,6 +21,7 @@ pub struct Folders {
     pub dirs: Arc<LogDirs>,
     /// The log dir that contains the metadata log.
     pub metadata: PathBuf,
+    /// The cluster id from `meta.properties`.
     pub cluster_id: CompactString,
 }
 
@@ -41,6 +43,7 @@ impl Folders {
         // Lock the log dirs first, so that a log dir in use is never formatted.
         drop(lock()?);
         prepare(config, now)?;
+        // The log dirs are opened again, because formatting may have created their `meta.properties`.
         let dirs = lock()?;
         for dir in dirs.dirs() {
             let Some(why) = dir.why_unusable() else { continue };
@@ -65,6 +68,7 @@ impl Folders {
             folder: self.metadata.join(format!("{METADATA_TOPIC}-0")),
             topic: METADATA_TOPIC.into(),
             partition: 0,
+            // Kafka reserves this topic id for the metadata log.
             topic_id: Uuid::ONE,
             pool: self.dirs.pool().clone(),
             attention: self.dirs.attention().clone(),
@@ -88,8 +92,8 @@ impl Folders {
 
     /// The previous broker epoch for a registration, or -1 if a log dir may have lost records since then (KIP-966).
     ///
-    /// After a clean shutdown it is the epoch that all log dirs have stored. After a crash it is the epoch of the broker that is still registered,
-    /// provided that all log dirs are known to be intact.
+    /// After a clean shutdown it is the epoch that all log dirs have stored. After a crash it is the epoch of the
+    /// broker that is still registered, provided that all log dirs are known to be intact.
     pub fn previous_epoch(&self, registered: Option<&Broker>) -> i64 {
         let stops = || self.dirs.dirs().iter().map(|dir| dir.last_stop());
         let first = stops().next().and_then(|stop| stop.broker_epoch);
@@ -102,7 +106,8 @@ impl Folders {
     }
 }
 
-/// Formats empty log dirs if this node is a cluster by itself. A node of a larger cluster has to be formatted with the id of its cluster.
+/// Formats empty log dirs if this node is a cluster by itself. A node of a larger cluster has to be formatted with the
+/// id of its cluster.
 fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<(), Failure> {
     let mut fill = |bytes: &mut [u8]| {
         for chunk in bytes.chunks_mut(16) {

@@ -1,8 +1,8 @@
-//! The listeners of a running node. When `listeners` changes, the broker's listeners are opened and closed accordingly, as far as that is allowed
-//! while the node runs.
+//! The listeners of a running node. When `listeners` changes, the broker's listeners are opened and closed accordingly,
+//! as far as that is allowed while the node runs.
 //!
-//! As in Kafka, a listener is identified by its name. An open listener keeps its address until the next start, and the registered endpoints of this
-//! broker do not change.
+//! As in Kafka, a listener is identified by its name. An open listener keeps its address until the next start, and the
+//! registered endpoints of this broker do not change.
 
 use crate::broker::sockets;
 use crate::broker::sockets::Bound;
@@ -30,6 +30,7 @@ use tracing::{error, info};
 pub struct Listening {
     stop: watch::Sender<bool>,
     quotas: [Arc<Quotas>; 2],
+    /// Hands the sockets for clients to the task, once the broker is ready.
     clients: mpsc::Sender<Vec<Bound>>,
     following: JoinHandle<()>,
 }
@@ -46,12 +47,14 @@ struct Listeners {
     services: Arc<Services>,
     buffers: Arc<Buffers>,
     limits: Limits,
-    /// Index 0 is for the broker, and index 1 for the controller. They are separate, so that clients of the broker cannot use up the controller's
-    /// connections and memory.
+    /// Index 0 is for the broker, and index 1 for the controller. They are separate, so that clients of the broker
+    /// cannot use up the controller's connections and memory.
     quotas: [Arc<Quotas>; 2],
+    /// `queued.max.request.bytes`, with the same indexes; `None` if there is no limit.
     budgets: [Option<Budget>; 2],
     /// Maximum number of connections that the system allows.
     most: usize,
+    /// The open listeners by name.
     open: BTreeMap<String, Open>,
     container: Option<Container>,
     /// Whether clients are served yet.
@@ -59,8 +62,8 @@ struct Listeners {
 }
 
 impl Listening {
-    /// Opens the controller's listeners. Those for clients follow with `serve_clients`. `most`: the maximum number of connections that the system
-    /// allows.
+    /// Opens the controller's listeners. Those for clients follow with `serve_clients`. `most`: the maximum number of
+    /// connections that the system allows.
     pub async fn start(sockets: Vec<Bound>, services: &Arc<Services>, most: usize) -> Listening {
         let mut live = services.metadata.live.subscribe();
         let config = live.borrow_and_update().current().clone();
@@ -151,6 +154,7 @@ impl Listeners {
         }
     }
 
+    /// Starts the task that accepts connections on this socket.
     fn serve(&mut self, bound: Bound) {
         let config = self.services.metadata.config();
         let anywhere = !bound.controller && config.answers_anywhere(&bound.endpoint);
@@ -196,8 +200,8 @@ impl Listeners {
     }
 }
 
-/// Connection limits of the broker and of the controller. A controller in the same process as a broker gets an eighth, because few nodes connect to
-/// it.
+/// Connection limits of the broker and of the controller. A controller in the same process as a broker gets an eighth,
+/// because few nodes connect to it.
 async fn quotas_of(config: &BrokerConfig, most: usize) -> [Arc<connection_limits::Limits>; 2] {
     let of_controller = match (config.roles.broker, config.roles.controller) {
         (true, true) => most / 8,
@@ -208,11 +212,13 @@ async fn quotas_of(config: &BrokerConfig, most: usize) -> [Arc<connection_limits
     [most - of_controller, of_controller].map(|most| Arc::new(limits.clone().within(most)))
 }
 
-/// Largest request before authentication, unless `sasl.server.max.receive.size` is set. Kafka's default is half a megabyte, but real tokens are much
-/// smaller.
+/// Largest request before authentication, unless `sasl.server.max.receive.size` is set. Kafka's default is half a
+/// megabyte, but real tokens are much smaller.
 const LARGEST_TOKEN: usize = 64 << 10;
 
+/// The limits for each connection. They are read once, when the listeners start.
 fn limits(config: &BrokerConfig) -> Limits {
+    // A negative `connections.max.idle.ms` means no limit. It becomes about 49 days below, which timers can handle.
     let idle_ms = u64::try_from(config.connections_max_idle_ms()).unwrap_or(u64::MAX);
     Limits {
         largest_frame: usize::try_from(config.socket_request_max_bytes()).unwrap_or(0),

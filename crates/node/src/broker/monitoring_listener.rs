@@ -25,7 +25,8 @@ pub struct Watching {
     serving: JoinHandle<()>,
 }
 
-/// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the start at once.
+/// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the
+/// start at once.
 pub fn bind(config: &BrokerConfig) -> Result<Option<TcpListener>, Failure> {
     let Some(address) = config.http_listener() else {
         return Ok(None);
@@ -73,6 +74,7 @@ impl Watching {
         self.watched.is_open.store(is_open, Ordering::Relaxed);
     }
 
+    /// Stops accepting connections. Requests that are being answered are not waited for.
     pub async fn stop(self) {
         self.stop.send_replace(true);
         if let Err(failure) = self.serving.await {

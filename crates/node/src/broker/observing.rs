@@ -1,8 +1,8 @@
 //! Applies the metadata log to this broker: from its start on, and to its partitions once their logs are open
 //! and the broker is registered.
 //!
-//! Opening the logs may take long after a crash. Meanwhile the broker is already registered with the controller, and a controller in the same process
-//! serves the other brokers.
+//! Opening the logs may take long after a crash. Meanwhile the broker is already registered with the controller, and a
+//! controller in the same process serves the other brokers.
 
 use crate::broker::Failure;
 use crate::broker::changes::Changed;
@@ -27,13 +27,15 @@ const PROGRESS: Duration = Duration::from_secs(10);
 /// The task that follows the metadata log.
 pub struct Observing {
     task: JoinHandle<()>,
+    /// Receives one message: the partitions have their roles, or the logs could not be opened.
     hosting: oneshot::Receiver<Result<(), Failure>>,
     /// The offset of this broker's registration in the metadata log, once the controller has accepted it.
     registered: watch::Sender<Option<Offset>>,
 }
 
 impl Observing {
-    /// `image`: the state of the cluster when the logs are opened. It decides which partition folders belong to this broker.
+    /// `image`: the state of the cluster when the logs are opened. It decides which partition folders belong to this
+    /// broker.
     pub fn start(observer: Observer, services: Arc<Services>, fetchers: Arc<Fetchers>, image: Arc<Image>) -> Observing {
         let (told, hosting) = oneshot::channel();
         let (registered, registration) = watch::channel(None);
@@ -57,11 +59,14 @@ impl Observing {
         (&mut self.hosting).await.unwrap_or_else(|_| ended())
     }
 
+    /// Stops applying metadata at once. The last published image stays readable.
     pub fn stop(self) {
         self.task.abort();
     }
 }
 
+/// Follows the metadata log in two phases. Until `preparing` resolves, changes reach only the configuration and the
+/// published image. After that they also reach partitions, fetchers and coordinators, and `told` gets its message.
 async fn observe(
     mut observer: Observer,
     listener: Arc<Changed>,

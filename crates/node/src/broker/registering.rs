@@ -1,4 +1,6 @@
 //! Registers this node with the controller: as a broker, and as a controller.
+//!
+//! This file only builds the broker's request. `chores/lifecycle.rs` sends it, and retries until it is accepted.
 
 use crate::broker::folders::Folders;
 use crate::broker::sockets::Bound;
@@ -18,7 +20,9 @@ use ottla_schema::{
 };
 use tracing::error;
 
-/// The request that registers this broker with the controller.
+/// The request that registers this broker with the controller. It carries a new incarnation id, by which the controller
+/// tells this process from earlier ones with the same node id. The log dirs note that id, for `Folders::previous_epoch`
+/// after a crash.
 pub fn registration(
     config: &BrokerConfig,
     services: &Services,
@@ -99,7 +103,8 @@ pub fn controller_endpoints(config: &BrokerConfig, sockets: &[Bound]) -> Vec<met
     told.collect()
 }
 
-/// Registers this controller in its own metadata log, like every controller of a quorum. Returns the offset of the record.
+/// Registers this controller in its own metadata log, like every controller of a quorum. Returns the offset of the
+/// record.
 pub async fn register_controller(quorum: &QuorumHandle, config: &BrokerConfig) -> Option<Offset> {
     let listeners = quorum.endpoints().iter();
     let listeners = listeners.map(|endpoint| controller_registration::Listener {

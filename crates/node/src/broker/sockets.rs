@@ -14,6 +14,7 @@ use tracing::error;
 pub struct Bound {
     pub socket: TcpListener,
     pub endpoint: Endpoint,
+    /// Whether the listener is one of `controller.listener.names`.
     pub controller: bool,
 }
 
@@ -40,8 +41,8 @@ pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Res
     })
 }
 
-/// Socket options from the configuration. Buffer sizes of 102400 bytes are ignored: Kafka's example configuration contains them, and they are too
-/// small for fast clients on distant machines.
+/// Socket options from the configuration. Buffer sizes of 102400 bytes are ignored: Kafka's example configuration
+/// contains them, and they are too small for fast clients on distant machines.
 pub fn options(config: &BrokerConfig) -> SocketOptions {
     let meant = |size: i32| u32::try_from(size).ok().filter(|size| *size != 102_400);
     SocketOptions {
@@ -51,12 +52,14 @@ pub fn options(config: &BrokerConfig) -> SocketOptions {
     }
 }
 
-/// Minimum length of the queue of new connections. With Kafka's default of 50, the kernel refuses most of a thousand clients that reconnect at once
-/// after a restart, and they retry only after a second or more. The system's own limit still applies.
+/// Minimum length of the queue of new connections. With Kafka's default of 50, the kernel refuses most of a thousand
+/// clients that reconnect at once after a restart, and they retry only after a second or more. The system's own limit
+/// still applies.
 const LEAST_BACKLOG: u32 = 4096;
 
-/// Listeners in the metadata log replace those of the configuration file. If an address cannot be opened, the listener is left out or keeps its
-/// address from the file: an administrator can correct the configuration only while the broker runs.
+/// Listeners in the metadata log replace those of the configuration file. If an address cannot be opened, the listener
+/// is left out or keeps its address from the file: an administrator can correct the configuration only while the broker
+/// runs.
 pub fn follow(bound: Vec<Bound>, config: &BrokerConfig) -> Vec<Bound> {
     let (mut of_file, mut sockets): (Vec<Bound>, Vec<Bound>) = bound.into_iter().partition(|bound| !bound.controller);
     for endpoint in config.broker_listeners() {
@@ -76,8 +79,8 @@ pub fn follow(bound: Vec<Bound>, config: &BrokerConfig) -> Vec<Bound> {
     sockets
 }
 
-/// The addresses to listen on, in order of preference. Without a host these are all addresses of the machine, IPv6 and IPv4 if possible. For a host
-/// name, IPv4 comes first, because every client tries it.
+/// The addresses to listen on, in order of preference. Without a host these are all addresses of the machine, IPv6 and
+/// IPv4 if possible. For a host name, IPv4 comes first, because every client tries it.
 fn addresses(endpoint: &Endpoint) -> Result<Vec<SocketAddr>, Failure> {
     let port = u16::try_from(endpoint.port).unwrap_or(0);
     let Some(host) = endpoint.host.as_deref() else {

@@ -1,4 +1,5 @@
-//! The log lines that tell test modules and scripts that a broker is ready. Each container image has its own, and tools wait for exactly those.
+//! The log lines that tell test modules and scripts that a broker is ready. Each container image has its own, and tools
+//! wait for exactly those.
 
 use ottla_base::config::broker::Roles;
 use ottla_base::types::NodeId;
@@ -46,6 +47,7 @@ impl StartupLines {
     }
 }
 
+/// The lines of Kafka in KRaft mode. Tools match their text, so it must stay exactly as it is.
 fn kafka(node: &StartedNode<'_>) -> Vec<String> {
     let id = node.id;
     let mut lines = Vec::new();
@@ -66,6 +68,7 @@ fn kafka(node: &StartedNode<'_>) -> Vec<String> {
     lines
 }
 
+/// The lines of a container in which ZooKeeper and Kafka run together.
 fn zookeeper(node: &StartedNode<'_>) -> Vec<String> {
     let id = node.id;
     vec![

@@ -1,4 +1,7 @@
 //! Snapshot files that formatting writes: the records a cluster begins with, and the voters of its metadata log.
+//!
+//! Both have the format of Kafka's snapshots (KIP-630): ordinary record batches, which begin with a SnapshotHeader
+//! control record and end with a SnapshotFooter. Offsets count from 0 within each file.
 
 use crate::format::voters::Voter;
 use bytes::Bytes;
@@ -30,6 +33,7 @@ pub fn shown(record: &MetadataRecord) -> String {
     format!("ApiMessageAndVersion({message} at version 0)")
 }
 
+/// The header fields of a batch in a snapshot. The epoch is 0, because no leader has been elected yet.
 fn at(base_offset: Offset) -> BatchSpec {
     BatchSpec {
         base_offset,
@@ -68,6 +72,7 @@ pub fn first_snapshot(voters: &[Voter], listener: &str, now: Timestamp) -> Vec<u
     .concat()
 }
 
+/// A voter as the voters record stores it, with one endpoint on the given listener.
 fn recorded(given: &Voter, listener: &str) -> voters_record::Voter {
     let endpoint = voters_record::Endpoint {
         name: listener.to_uppercase().into(),
@@ -89,7 +94,8 @@ mod tests {
         digits.chunks(2).map(pair).collect()
     }
 
-    /// The expected bytes were written by Apache Kafka 4.3.1. Its batches have slightly different times, so times are left out of the comparison.
+    /// The expected bytes were written by Apache Kafka 4.3.1. Its batches have slightly different times, so times are
+    /// left out of the comparison.
     #[test]
     fn the_first_metadata_snapshot_has_the_same_bytes_as_in_kafka() {
         let directory = Uuid::parse("TF0J5cPzTUWxHd5f4OqFHg").expect("an id");

@@ -3,12 +3,13 @@
 use ottla_base::calendar::{Date, DateTime};
 use ottla_base::types::Timestamp;
 
+/// The list begins with Thursday, the weekday of 1 January 1970.
 const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
 
-/// `Sat Nov 21 18:19:37 UTC 2026`
+/// Formats a time like Java's `Date`, always in UTC: `Sat Nov 21 18:19:37 UTC 2026`.
 pub fn java_date(now: Timestamp) -> String {
     let DateTime {
         date,
@@ -27,7 +28,7 @@ pub fn java_date(now: Timestamp) -> String {
     )
 }
 
-/// `2026-11-21 18:19:37,123`, as in Kafka's log.
+/// Formats a time like Kafka's log, always in UTC: `2026-11-21 18:19:37,123`.
 pub fn log_date(now: Timestamp) -> String {
     let DateTime {
         date,

@@ -1,4 +1,7 @@
 //! Features of a cluster: their levels, the release that enables each level by default, and what they depend on.
+//!
+//! A release is a level of `metadata.version`. It sets the default level of every other feature, and options can
+//! override single ones (KIP-1022). `decide` combines the two, and checks the result.
 
 use crate::format::error::FormatError;
 use ottla_decisions::metadata::{MetadataVersion, feature};
@@ -18,7 +21,8 @@ pub fn release_of_level(level: i16) -> Result<MetadataVersion, FormatError> {
     }
 }
 
-/// Finds a release by a name like "4.3", "4.3.1" or "4.3-IV0". A release number means the last stable level of that release.
+/// Finds a release by a name like "4.3", "4.3.1" or "4.3-IV0". A release number means the last stable level of that
+/// release.
 pub fn release_of_name(name: &str, unstable: bool) -> Result<MetadataVersion, FormatError> {
     let newest = if unstable {
         MetadataVersion::LATEST_UNSTABLE
@@ -39,6 +43,7 @@ pub fn release_of_name(name: &str, unstable: bool) -> Result<MetadataVersion, Fo
     })
 }
 
+/// Whether the release is finished. Later ones can be chosen only with `unstable.feature.versions.enable`.
 fn is_stable(release: MetadataVersion) -> bool {
     release <= MetadataVersion::LATEST
 }
@@ -96,6 +101,7 @@ impl Feature {
         self.comes_with.iter().take_while(|needed| **needed <= release).count() as i16
     }
 
+    /// Whether this level exists. Level 0 always does, and means that the feature is off.
     pub fn has_level(&self, level: i16) -> bool {
         (0..=self.comes_with.len() as i16).contains(&level)
     }
@@ -105,6 +111,7 @@ impl Feature {
         self.needs.filter(|_| level > 0)
     }
 
+    /// Refuses a level that does not exist, or that needs a later release.
     fn check(&self, level: i16, release: MetadataVersion) -> Result<(), FormatError> {
         if !self.has_level(level) {
             return Err(FormatError(format!(
@@ -125,8 +132,11 @@ impl Feature {
 /// The options for formatting that concern features.
 #[derive(Clone, Debug, Default)]
 pub struct Wishes {
+    /// `--release-version`; `None` for the latest release.
     pub release: Option<MetadataVersion>,
+    /// Levels from `--feature`, by name. Features that are not listed get the default of the release.
     pub levels: BTreeMap<String, i16>,
+    /// Whether releases that are not finished yet may be chosen (`unstable.feature.versions.enable`).
     pub unstable: bool,
     /// Whether the voters are stored in the metadata log (KIP-853) instead of the configuration.
     pub dynamic_quorum: bool,
@@ -160,6 +170,7 @@ pub fn decide(wishes: &Wishes) -> Result<(MetadataVersion, BTreeMap<String, i16>
     Ok((release, levels))
 }
 
+/// The release: from `--release-version`, from a level for `metadata.version`, or else the latest one.
 fn decide_release(wishes: &Wishes) -> Result<MetadataVersion, FormatError> {
     let release = match (wishes.levels.get(feature::METADATA_VERSION), wishes.release) {
         (Some(_), Some(_)) => {
@@ -182,6 +193,8 @@ fn decide_release(wishes: &Wishes) -> Result<MetadataVersion, FormatError> {
     }
 }
 
+/// The level of `kraft.version`. It does not follow the release, but the kind of quorum: 1 for a dynamic one, and 0 for
+/// voters in the configuration.
 fn decide_kraft(wished: Option<i16>, dynamic: bool) -> Result<i16, FormatError> {
     match (wished, dynamic) {
         (None, dynamic) => Ok(i16::from(dynamic)),

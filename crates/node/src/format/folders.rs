@@ -1,4 +1,7 @@
 //! Formats log dirs according to a plan, unless they are formatted already.
+//!
+//! Each folder gets `bootstrap.checkpoint` and `meta.properties`. With a dynamic quorum, the folder of the metadata log
+//! also gets the first snapshot, which names the voters.
 
 use crate::format::error::FormatError;
 use crate::format::plan::Plan;
@@ -14,6 +17,7 @@ use std::{fs, io};
 
 pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 const METADATA_LOG: &str = "__cluster_metadata-0";
+/// The name of a snapshot is its end offset and its epoch, which are both 0 here.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 
 /// Which log dirs are formatted.
@@ -40,7 +44,8 @@ pub fn look<'a>(folders: impl Iterator<Item = &'a String>) -> FolderContents {
 }
 
 impl FolderContents {
-    /// Checks that all formatted folders belong to this cluster and this node. If an id is not given, the folders only have to agree on one.
+    /// Checks that all formatted folders belong to this cluster and this node. If an id is not given, the folders only
+    /// have to agree on one. Directory ids must be unique and not reserved.
     pub fn verify(&self, cluster_id: Option<&str>, node_id: Option<NodeId>) -> Result<(), FormatError> {
         let (mut cluster_id, mut node_id) = (cluster_id, node_id);
         let mut seen: BTreeMap<Uuid, &str> = BTreeMap::new();
@@ -105,7 +110,8 @@ pub fn format_folders(plan: &Plan, world: &mut World<'_>, say: &mut dyn FnMut(&s
         .values()
         .filter_map(|properties| properties.directory_id)
         .collect();
-    // The folder of the metadata log comes first: if formatting is interrupted after it, the next start can add the others.
+    // The folder of the metadata log comes first: if formatting is interrupted after it, the next start can add the
+    // others.
     let (metadata, others): (Vec<_>, Vec<_>) = found.empty.iter().partition(|folder| **folder == plan.metadata_folder);
     metadata
         .into_iter()
@@ -139,6 +145,7 @@ fn bootstrap_line(plan: &Plan) -> String {
     )
 }
 
+/// Writes the files of one folder. `taken` has the directory ids that the node's formatted folders already use.
 fn format_one(
     plan: &Plan,
     folder: &str,
@@ -158,6 +165,8 @@ fn format_one(
         "Formatting {kind} {folder} with metadata.version {}.",
         plan.release.name()
     ));
+    // A voter is identified by its node id and its directory id, so the folder must get the id that the voter set
+    // names.
     let directory_id = own.map_or_else(|| free_id(taken, world), |voter| voter.directory);
     let properties = MetaProperties {
         node_id: plan.node_id,
@@ -180,6 +189,7 @@ fn format_one(
     written.map_err(|error| FormatError(format!("Error while writing meta.properties file {folder}: {error}")))
 }
 
+/// A new directory id that no formatted folder of this node has.
 fn free_id(taken: &[Uuid], world: &mut World<'_>) -> Uuid {
     loop {
         let id = world.fresh_id();
@@ -189,6 +199,7 @@ fn free_id(taken: &[Uuid], world: &mut World<'_>) -> Uuid {
     }
 }
 
+/// Writes the first snapshot into the folder of the metadata log, which is created for it.
 fn write_snapshot(folder: &Path, bytes: &[u8]) -> io::Result<()> {
     let log = folder.join(METADATA_LOG);
     crash_point::reached();

@@ -1,5 +1,9 @@
-//! Formats the empty log dirs of a node: writes `meta.properties`, `bootstrap.checkpoint` and the first snapshot of the metadata log, exactly as
-//! Kafka's storage tool does.
+//! Formats the empty log dirs of a node: writes `meta.properties`, `bootstrap.checkpoint` and the first snapshot of the
+//! metadata log, exactly as Kafka's storage tool does.
+//!
+//! Begin with `plan`, which decides what to write, and `folders`, which writes it. `start` is what a node does by
+//! itself when it starts. `features`, `voters` and `scram` turn the options of `ottla storage format` into parts of a
+//! plan.
 
 pub mod checkpoint;
 pub mod date;
@@ -20,6 +24,7 @@ use ottla_base::system;
 /// External input of formatting: time and random ids.
 pub struct World<'a> {
     pub now: ottla_base::types::Timestamp,
+    /// Fills a buffer with random bytes.
     pub random: &'a mut dyn FnMut(&mut [u8]),
 }
 
@@ -37,7 +42,8 @@ impl World<'_> {
         })
     }
 
-    /// A random id that is not reserved. It does not begin with `-`, because that would look like an option on a command line.
+    /// A random id that is not reserved. It does not begin with `-`, because that would look like an option on a
+    /// command line.
     pub fn fresh_id(&mut self) -> ottla_base::types::Uuid {
         loop {
             let mut bytes = [0; 16];

@@ -16,11 +16,15 @@ use std::collections::BTreeSet;
 pub struct Plan {
     pub node_id: NodeId,
     pub cluster_id: String,
+    /// All log dirs, including `metadata_folder`.
     pub folders: BTreeSet<String>,
     /// The folder that gets the metadata log.
     pub metadata_folder: String,
+    /// The listener name under which the addresses of the voters are stored.
     pub controller_listener: String,
+    /// The `metadata.version` with which the cluster begins.
     pub release: MetadataVersion,
+    /// The content of `bootstrap.checkpoint`: the feature levels, and any SCRAM credentials.
     pub records: Vec<MetadataRecord>,
     /// The first voters of the metadata log, if they are stored in the log (KIP-853).
     pub voters: Option<Vec<Voter>>,
@@ -32,6 +36,8 @@ pub struct Plan {
 const NOT_SERVED: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
 
 impl Plan {
+    /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
+    /// voters and no credentials yet.
     pub fn new(config: &BrokerConfig, cluster_id: String, wishes: &Wishes) -> Result<Plan, FormatError> {
         let (release, levels) = features::decide(wishes)?;
         let level = |name: &str| levels.get(name).copied().unwrap_or(0);
@@ -81,6 +87,8 @@ impl Plan {
         Ok(plan)
     }
 
+    /// Adds SCRAM users to the first records, so that brokers and administrators can log in before any request could
+    /// create them (KIP-900).
     pub fn add_credentials(&mut self, credentials: Vec<UserScramCredentialRecord>) -> Result<(), FormatError> {
         if !credentials.is_empty() && !self.release.scram() {
             return Err(FormatError::new(

@@ -1,4 +1,7 @@
 //! SCRAM credentials: computed from a password, and read from the notation of `--add-scram`.
+//!
+//! The password itself is not stored. The record has the salt, the iteration count, and the two keys that SCRAM derives
+//! from the salted password (RFC 5802).
 
 use crate::format::World;
 use crate::format::error::FormatError;
@@ -51,6 +54,8 @@ pub fn of_password(
     )
 }
 
+/// Splits `name=alice,password="secret"` into names and values. Quotes around a value are removed, but they do not
+/// protect a comma.
 fn components(text: &str) -> Result<BTreeMap<&str, &str>, FormatError> {
     let mut components = BTreeMap::new();
     for component in text.trim_end_matches(',').split(',') {
@@ -65,6 +70,8 @@ fn components(text: &str) -> Result<BTreeMap<&str, &str>, FormatError> {
     Ok(components)
 }
 
+/// Builds the record from `name`, `password` or `saltedpassword`, and the optional `salt` and `iterations`. Any other
+/// name is an error.
 fn credential(
     mechanism: Mechanism,
     mut given: BTreeMap<&str, &str>,
@@ -108,11 +115,14 @@ fn credential(
     })
 }
 
+/// The secret from which the keys are derived.
 enum Secret<'a> {
     Password(&'a str),
+    /// A password that the user has already salted, so that it does not appear on the command line.
     Salted(Vec<u8>),
 }
 
+/// Chooses the secret. If both are given, the plain password counts. A salted one is useless without its salt.
 fn secret<'a>(password: Option<&'a str>, salted: Option<&str>, has_salt: bool) -> Result<Secret<'a>, FormatError> {
     match (password, salted) {
         (Some(password), None) => Ok(Secret::Password(password)),

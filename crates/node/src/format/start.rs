@@ -1,4 +1,8 @@
-//! Prepares the log dirs when a node starts. A node that is a cluster by itself formats empty log dirs, and any node accepts an additional empty one.
+//! Prepares the log dirs when a node starts. A node that is a cluster by itself formats empty log dirs, and any node
+//! accepts an additional empty one.
+//!
+//! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, or if
+//! it should hold the metadata log while other log dirs are formatted.
 
 use crate::format::error::FormatError;
 use crate::format::folders::FolderContents;
@@ -13,7 +17,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tracing::warn;
 
-/// Makes sure that all log dirs of the node are formatted. Returns a line that says what was done, or `None` if nothing was.
+/// Makes sure that all log dirs of the node are formatted. Returns a line that says what was done, or `None` if nothing
+/// was.
 pub fn prepare(config: &BrokerConfig, world: &mut World<'_>) -> Result<Option<String>, FormatError> {
     prepare_with(config, Vec::new(), world)
 }
@@ -81,7 +86,8 @@ fn format_all(
     Ok(format!("Formatted {names} for a new cluster {}", plan.cluster_id))
 }
 
-/// Whether a folder contains other data. Hidden files, `lost+found` and the remains of an interrupted formatting do not count.
+/// Whether a folder contains other data. Hidden files, `lost+found` and the remains of an interrupted formatting do not
+/// count.
 fn holds_something(folder: &Path) -> bool {
     let Ok(entries) = fs::read_dir(folder) else {
         return false;

@@ -1,4 +1,7 @@
 //! The first voters of a metadata log, written as `id@host:port:directory id`.
+//!
+//! This is the value of `--initial-controllers` (KIP-853). Entries are separated by commas, and an IPv6 address is
+//! written in brackets.
 
 use crate::format::error::FormatError;
 use ottla_base::types::{NodeId, Uuid};
@@ -8,6 +11,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub id: NodeId,
+    /// The id that the voter's metadata log dir gets when it is formatted.
     pub directory: Uuid,
     pub host: String,
     pub port: u16,
@@ -30,6 +34,7 @@ pub fn parse(text: &str) -> Result<Vec<Voter>, FormatError> {
     }
 }
 
+/// Parses one entry. The error is the message for the user.
 fn parse_one(text: &str) -> Result<Voter, String> {
     let (id, rest) = text.split_once('@').ok_or("No @ found in dynamic voter string.")?;
     if id.is_empty() {

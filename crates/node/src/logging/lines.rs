@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use std::io;
 use std::io::Write;
 
-/// Longest message, in bytes. Clients may use names of 32 KiB, and a few lines with such names would leave no room for other messages.
+/// Longest message, in bytes. Clients may use names of 32 KiB, and a few lines with such names would leave no room for
+/// other messages.
 const LONGEST: usize = 4 << 10;
 
 /// The writer that receives formatted log messages.
@@ -30,7 +31,8 @@ impl Write for Lines {
     }
 }
 
-/// Names modules as if the program was one crate, so that people can search for a name wherever the code lies: `ottla::net` instead of `ottla_node::net`.
+/// Names modules as if the program was one crate, so that people can search for a name wherever the code lies:
+/// `ottla::net` instead of `ottla_node::net`.
 fn without_crate(line: &str) -> Cow<'_, str> {
     let named = line.split_once(" ottla_").and_then(|(before, rest)| {
         let (_, module) = rest.split_once("::")?;

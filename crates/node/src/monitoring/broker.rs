@@ -1,4 +1,7 @@
 //! Metrics of a broker, with the names that Strimzi's rules give to Kafka's MBeans.
+//!
+//! They are computed for each request from the partitions on this broker and the metadata image. The ISR is the one
+//! that the controller has confirmed.
 
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
@@ -17,6 +20,7 @@ struct Hosted {
     partition: Arc<Partition>,
     known: Arc<metadata::Partition>,
     leads: bool,
+    /// The topic's `min.insync.replicas`.
     least_in_sync: usize,
 }
 
@@ -25,6 +29,7 @@ impl Hosted {
         [("topic", &self.partition.topic), ("partition", &self.partition.index)]
     }
 
+    /// Like the next two, this is true only on the leader, so that a sum over all brokers counts each partition once.
     fn is_under_replicated(&self) -> bool {
         self.leads && self.known.isr.len() < self.known.replicas.len()
     }
@@ -38,6 +43,7 @@ impl Hosted {
     }
 }
 
+/// Writes all metrics of the broker role. Partitions whose logs are offline or not created yet are left out.
 pub fn write(watched: &Watched, exposition: &mut Exposition) {
     let services = &watched.services;
     let image = services.metadata.image();
@@ -62,9 +68,11 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
         "Open connections of a listener.",
     );
     for (listener, count) in (watched.connections)() {
+        // Kafka has one sample for each network thread. Here there is only one, with the label that dashboards expect.
         connections.is(&[("listener", &listener), ("networkProcessor", &0)], count);
     }
     write_logins(&services.security.logins.by_listener(), exposition);
+    // Kafka's code for the broker state RUNNING.
     let running = 3;
     exposition.single(
         "kafka_server_kafkaserver_brokerstate",
@@ -74,6 +82,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     );
 }
 
+/// The outcomes of logins since the start, for each listener.
 fn write_logins(logins: &BTreeMap<Arc<str>, Counts>, exposition: &mut Exposition) {
     let mut each = |name, about, value: &dyn Fn(&Counts) -> u64| {
         let mut family = exposition.family(name, Counter, about);
@@ -108,6 +117,7 @@ fn write_logins(logins: &BTreeMap<Arc<str>, Counts>, exposition: &mut Exposition
     );
 }
 
+/// Numbers of partitions on this broker, as Kafka's ReplicaManager reports them.
 fn write_totals(hosted: &[Hosted], exposition: &mut Exposition) {
     let mut total = |name, about, counts: &dyn Fn(&Hosted) -> bool| {
         let count = hosted.iter().filter(|partition| counts(partition)).count();
@@ -145,6 +155,7 @@ fn write_totals(hosted: &[Hosted], exposition: &mut Exposition) {
     );
 }
 
+/// One sample of each metric for each partition. Replica counts are 0 on followers.
 fn write_partitions(hosted: &[Hosted], exposition: &mut Exposition) {
     let mut each = |name, about, value: &dyn Fn(&Hosted) -> u64| {
         let mut family = exposition.family(name, Gauge, about);
@@ -193,6 +204,7 @@ fn write_partitions(hosted: &[Hosted], exposition: &mut Exposition) {
     );
 }
 
+/// The counters of each topic since the start. Prometheus computes rates from them.
 fn write_traffic(topics: &[(compact_str::CompactString, Arc<Traffic>)], exposition: &mut Exposition) {
     let mut each = |name, about, count: &dyn Fn(&Traffic) -> &Count| {
         let mut family = exposition.family(name, Counter, about);

@@ -8,6 +8,8 @@ use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_schema::metadata_response::MetadataResponseTopic;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The brokers and topics for the first page. The number of records is the sum of the offset ranges, so it also counts
+/// transaction markers and records that compaction has removed.
 pub async fn overview(client: &mut Client) -> Result<Json, Failure> {
     let known = client.topics("metadata", None).await?;
     let brokers = known.brokers.iter().map(|broker| {
@@ -73,6 +75,7 @@ pub async fn offsets(
     Ok(both.collect())
 }
 
+/// The partitions of one topic, with their replicas and offsets. Offsets that are not known are -1.
 pub async fn topic(client: &mut Client, name: &str) -> Result<Json, Failure> {
     let known = client.topics("metadata", Some(&BTreeSet::from([name]))).await?;
     for topic in &known.topics {

@@ -7,6 +7,7 @@ use crate::services::ControllerAt;
 use ottla_decisions::metadata::Image;
 use std::sync::atomic::Ordering;
 
+/// Writes the metrics of the controller and of the quorum. Every node calls this, also one that is only a broker.
 pub fn write(watched: &Watched, exposition: &mut Exposition) {
     let image = watched.services.metadata.image();
     let active = matches!(watched.services.controller.at, ControllerAt::Here(_));
@@ -29,6 +30,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     write_quorum(watched, &image, exposition);
 }
 
+/// Numbers of brokers, topics and partitions in the whole cluster.
 fn write_cluster(image: &Image, exposition: &mut Exposition) {
     let mut gauge = |name, about, value: usize| exposition.single(name, Gauge, about, value);
     let partitions = || image.topics().flat_map(|topic| topic.partitions());
@@ -68,6 +70,7 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
     );
 }
 
+/// This node's view of the metadata quorum. A broker is an observer, and reports as its log end what it has applied.
 fn write_quorum(watched: &Watched, image: &Image, exposition: &mut Exposition) {
     let (state, leader, epoch, log_end, commit_ms) = match &watched.services.controller.at {
         ControllerAt::Here(quorum) => {

@@ -7,6 +7,7 @@ use std::fmt::{Display, Write};
 pub enum Kind {
     /// A value that only grows.
     Counter,
+    /// A value that may go up and down.
     Gauge,
 }
 
@@ -23,6 +24,8 @@ pub struct Family<'a> {
 }
 
 impl Exposition {
+    /// Writes the `HELP` and `TYPE` lines of a metric. Its samples are added through the result. `about` is not
+    /// escaped, so it must be one line without backslashes.
     pub fn family(&mut self, name: &'static str, kind: Kind, about: &str) -> Family<'_> {
         let kind = match kind {
             Kind::Counter => "counter",

@@ -20,7 +20,8 @@ pub struct Progress {
     lag: Option<Offset>,
 }
 
-/// Collects the committed offsets of all groups on this broker.
+/// Collects the committed offsets of all groups on this broker. A group whose coordinator fails is left out. While a
+/// coordinator is loading, all groups are.
 pub async fn collect(watched: &Watched) -> Vec<Progress> {
     if !watched.services.metadata.config().roles.broker {
         return Vec::new();
@@ -61,6 +62,8 @@ pub async fn collect(watched: &Watched) -> Vec<Progress> {
     progress
 }
 
+/// The high watermark of the local replica minus the committed offset. Other brokers are not asked, so a partition
+/// without a replica here has no lag.
 fn lag(watched: &Watched, topic: &str, partition: PartitionId, offset: Offset) -> Option<Offset> {
     let id = watched.services.metadata.image().topic_id(topic)?;
     let end = watched
@@ -73,6 +76,7 @@ fn lag(watched: &Watched, topic: &str, partition: PartitionId, offset: Offset) -
     Some((end - offset).max(0))
 }
 
+/// Writes the committed offset of each group and partition, and the lag where it is known.
 pub fn write(groups: &[Progress], exposition: &mut Exposition) {
     let mut offsets = exposition.family("kafka_consumergroup_current_offset", Gauge, "How far a group has come.");
     for known in groups {

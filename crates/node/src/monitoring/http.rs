@@ -1,4 +1,7 @@
 //! A small HTTP server for monitoring: one GET request per connection.
+//!
+//! It has no TLS, no authentication and no keep-alive. Its limits have one aim: a health probe must get its response
+//! even while other clients hold connections open or ask for expensive pages.
 
 use ottla_base::percent::decode_leniently;
 use ottla_base::system;
@@ -14,17 +17,18 @@ use tokio::time::{sleep, timeout};
 
 /// Maximum number of open connections; more wait in the system's queue.
 const MOST_CONNECTIONS: usize = 64;
-/// Maximum number of requests that are handled at once, except those to `/health`. All other connections only send or receive, and can be closed to
-/// make room.
+/// Maximum number of requests that are handled at once, except those to `/health`. All other connections only send or
+/// receive, and can be closed to make room.
 const MOST_ANSWERED: usize = 16;
-/// Maximum size of a request. It is large because browsers send the cookies of all programs that ever ran on the same host.
+/// Maximum size of a request. It is large because browsers send the cookies of all programs that ever ran on the same
+/// host.
 const LARGEST_HEAD: usize = 64 << 10;
 /// Maximum number of headers in a request.
 const MOST_HEADERS: usize = 64;
 /// Time limit for a whole request and its response.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Time limit for sending a request while all connections are in use. A health probe sends its request as soon as it connects, so only silent clients
-/// are closed. Even with thousands of them per second, there is room for the probe.
+/// Time limit for sending a request while all connections are in use. A health probe sends its request as soon as it
+/// connects, so only silent clients are closed. Even with thousands of them per second, there is room for the probe.
 const PATIENCE_TO_ASK: Duration = Duration::from_millis(10);
 /// Time limit for reading the next piece of a response, or for waiting to be handled, while all connections are in use.
 const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(250);
@@ -49,11 +53,12 @@ pub struct Request {
 }
 
 impl Request {
-    /// Protects against DNS rebinding: a foreign web page can let its own host name resolve to this node, and the browser then allows it to read the
-    /// response. So a request must name this node by an IP address, by `localhost`, or by one of its own names.
+    /// Protects against DNS rebinding: a foreign web page can let its own host name resolve to this node, and the
+    /// browser then allows it to read the response. So a request must name this node by an IP address, by `localhost`,
+    /// or by one of its own names.
     ///
-    /// On a loopback address, names other than `localhost` are never accepted. On other addresses, probes and Prometheus may use any name for
-    /// `/health` and `/metrics`.
+    /// On a loopback address, names other than `localhost` are never accepted. On other addresses, probes and
+    /// Prometheus may use any name for `/health` and `/metrics`.
     fn may_be_answered(&self, is_local: bool, is_own: impl Fn(&str) -> bool) -> bool {
         match &self.host_name {
             None => true,
@@ -62,6 +67,7 @@ impl Request {
         }
     }
 
+    /// The value of a parameter in the query string. If it is repeated, the first one counts.
     pub fn value(&self, name: &str) -> Option<&str> {
         let found = self.query.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
@@ -71,6 +77,7 @@ impl Request {
 /// A response with its content type.
 pub struct Response {
     pub status: u16,
+    /// The value of the `Content-Type` header.
     pub kind: &'static str,
     pub body: Vec<u8>,
 }
@@ -90,6 +97,7 @@ pub trait Site: Clone + Send + Sync + 'static {
     /// Whether this is a host name of this node.
     fn is_called(&self, name: &str) -> bool;
 
+    /// Creates the response to a request that has passed all checks. For HEAD, the server leaves out the body.
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send;
 }
 
@@ -127,6 +135,7 @@ pub async fn serve(socket: TcpListener, site: impl Site, mut stop: watch::Receiv
     }
 }
 
+/// Serves one connection: reads the request, checks its host name, and writes the response.
 async fn exchange(mut stream: TcpStream, site: &impl Site, places: &Places) -> io::Result<()> {
     let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     let is_local = stream.local_addr().is_ok_and(is_loopback);
@@ -163,8 +172,8 @@ impl Places {
         self.unless_others_wait(PATIENCE_IN_A_CROWD, turn).await
     }
 
-    /// Runs a step, but gives up if it takes longer than `patience` while all connections are in use. Otherwise silent clients could keep a health
-    /// probe from getting its response.
+    /// Runs a step, but gives up if it takes longer than `patience` while all connections are in use. Otherwise silent
+    /// clients could keep a health probe from getting its response.
     async fn unless_others_wait<T>(
         &self,
         patience: Duration,
@@ -181,6 +190,7 @@ impl Places {
     }
 }
 
+/// Reads until the request's headers are complete, the client closes, or `LARGEST_HEAD` is reached.
 async fn read(stream: &mut TcpStream) -> io::Result<Parsed> {
     let mut head = Vec::new();
     loop {
@@ -194,6 +204,7 @@ async fn read(stream: &mut TcpStream) -> io::Result<Parsed> {
     }
 }
 
+/// The status line and the headers. The security policy keeps the page from loading anything from other hosts.
 fn head_of(response: &Response) -> Vec<u8> {
     let reason = match response.status {
         200 => "OK",
@@ -213,13 +224,17 @@ fn head_of(response: &Response) -> Vec<u8> {
     .into_bytes()
 }
 
+/// Result of parsing the bytes that have arrived so far.
 enum Parsed {
     Request(Request),
+    /// A complete request with another method than GET or HEAD.
     OtherMethod,
+    /// The headers are not complete yet.
     Partial,
     Nonsense,
 }
 
+/// Parses the request line and the headers. A body is never read.
 fn parse(head: &[u8]) -> Parsed {
     let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
     let mut request = httparse::Request::new(&mut headers);

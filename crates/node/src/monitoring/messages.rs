@@ -1,4 +1,7 @@
 //! Messages of a topic for the web page: the newest, the oldest, or those from an offset on.
+//!
+//! Up to `count` offsets are read from each partition with ordinary Fetch requests, and the results are merged by
+//! timestamp. Transaction markers are left out, but records of aborted transactions are shown.
 
 use crate::monitoring::cluster::offsets;
 use ottla_base::json::Json;
@@ -53,6 +56,7 @@ struct Shown {
     json: Json,
 }
 
+/// Reads the messages as a JSON list. Partitions without a leader are skipped.
 pub async fn read(client: &mut Client, wanted: &MessageQuery<'_>) -> Result<Json, Failure> {
     let leaders = client.leaders(&BTreeSet::from([wanted.topic])).await?;
     let is_wanted = |partition: &TopicPartition| wanted.partition.is_none_or(|index| index == partition.index);
@@ -97,6 +101,8 @@ struct Span {
     to: Offset,
 }
 
+/// Fetches a range of offsets from the partition's leader. The result may be incomplete if `ROUNDS` requests do not
+/// suffice.
 async fn of_partition(client: &mut Client, topic: &str, leader: i32, span: Span) -> Result<Vec<Shown>, Failure> {
     let (mut next, mut messages) = (span.from, Vec::new());
     for _ in 0..ROUNDS {
@@ -137,6 +143,7 @@ async fn of_partition(client: &mut Client, topic: &str, leader: i32, span: Span)
     Ok(messages)
 }
 
+/// A request for one piece of a partition, which the leader answers without waiting.
 fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
     FetchRequest {
         max_wait_ms: 0,
@@ -156,6 +163,7 @@ fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
     }
 }
 
+/// One record as JSON. Long keys and values are cut off, and `size` has the full length of the value.
 fn shown(partition: i32, record: &Record<'_>) -> Json {
     let header = |(name, value)| {
         let part = |bytes| text(bytes, LONGEST_IN_HEADER);
@@ -176,7 +184,7 @@ fn shown(partition: i32, record: &Record<'_>) -> Json {
     ])
 }
 
-/// Shows a key or value as text; bytes that are not text are escaped.
+/// Shows a key or value as text, or in hexadecimal if it is not UTF-8.
 fn text(bytes: Option<&[u8]>, longest: usize) -> Json {
     let Some(bytes) = bytes else { return Json::Null };
     let shown = bytes.get(..longest).unwrap_or(bytes);

@@ -1,5 +1,12 @@
-//! Monitoring over HTTP: `/metrics` for Prometheus, `/health` for probes, and a web page. It has its own listener, which is open only if it is
-//! configured.
+//! Monitoring over HTTP: `/metrics` for Prometheus, `/health` for probes, and a web page. It has its own listener,
+//! which is open only if it is configured.
+//!
+//! Begin with `answer`, which maps paths to responses. `http` is the server.
+//!
+//! - The metrics are collected for each request, from the state of this node: `broker`, `controller`, `groups`,
+//!   `quotas` and `process` write them through `exposition`.
+//! - The page (`page`) shows the whole cluster. `cluster` and `messages` get its data as an ordinary Kafka client, so
+//!   it shows only what ACLs allow an anonymous client to see.
 
 mod broker;
 mod cluster;
@@ -42,6 +49,7 @@ pub struct Watched {
 }
 
 impl Watched {
+    /// The node counts as not open until `is_open` is set, so `/health` fails while it starts.
     pub fn new(services: Arc<Services>, connections: Connections, own: Address) -> Watched {
         Watched {
             services,
@@ -89,7 +97,8 @@ pub async fn serve(socket: TcpListener, watched: Arc<Watched>, stop: watch::Rece
 }
 
 impl Site for Arc<Watched> {
-    /// Accepts the advertised names of this node, and all names without a dot, because only the local network can define those.
+    /// Accepts the advertised names of this node, and all names without a dot, because only the local network can
+    /// define those.
     fn is_called(&self, name: &str) -> bool {
         let image = self.services.metadata.image();
         let own = image.broker(self.services.metadata.node_id);
@@ -129,6 +138,7 @@ fn health(watched: &Watched) -> Response {
     }
 }
 
+/// The response for `/metrics`, in Prometheus's text format.
 async fn metrics(watched: Arc<Watched>) -> Response {
     let groups = groups::collect(&watched).await;
     // This takes long with thousands of partitions, so it runs on a blocking thread.

@@ -1,4 +1,5 @@
-//! The web page, and the JSON data that it shows. The data comes from the cluster through an ordinary Kafka client without credentials.
+//! The web page, and the JSON data that it shows. The data comes from the cluster through an ordinary Kafka client
+//! without credentials.
 
 use crate::monitoring::http::{Request, Response};
 use crate::monitoring::messages::From;
@@ -10,6 +11,7 @@ use ottla_remote::client::failure::Failure;
 use std::collections::HashSet;
 use std::time::Duration;
 
+/// The whole page with its script and style, compiled into the program.
 const PAGE: &str = include_str!("page.html");
 /// Time limit for requests of the page.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -46,6 +48,7 @@ pub async fn data(watched: &Watched, request: &Request) -> Option<Response> {
     })
 }
 
+/// Serves `/api/messages`. `from` is an offset, `oldest`, or anything else for the newest. `count` is 50 unless given.
 async fn read_messages(client: &mut Client, topic: &str, request: &Request) -> Result<Json, Failure> {
     let number = |name: &str| request.value(name).and_then(|text| text.parse::<i64>().ok());
     let wanted = messages::MessageQuery {
@@ -61,8 +64,8 @@ async fn read_messages(client: &mut Client, topic: &str, request: &Request) -> R
     messages::read(client, &wanted).await
 }
 
-/// Bytes in, bytes out and messages of each topic since this broker started, with the current time. Only includes topics that an anonymous client may
-/// see.
+/// Bytes in, bytes out and messages of each topic since this broker started, with the current time. Only includes
+/// topics that an anonymous client may see.
 async fn traffic(watched: &Watched, client: &mut Client) -> Result<Json, Failure> {
     let known = client.topics("metadata", None).await?;
     let visible: HashSet<&str> = known.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();

@@ -1,9 +1,12 @@
-//! Metrics of the process. Memory and threads also get the names of JVM metrics, so that dashboards for Kafka can show them.
+//! Metrics of the process. Memory and threads also get the names of JVM metrics, so that dashboards for Kafka can show
+//! them.
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use std::fs;
 
+/// `idle` is the share of time, from 0 to 1, in which the threads had no work. The other values come from `/proc`, and
+/// are 0 on systems without it.
 pub fn write(idle: f64, exposition: &mut Exposition) {
     let files = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     exposition.single("process_open_fds", Gauge, "Open files and connections.", files);

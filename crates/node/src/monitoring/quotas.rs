@@ -1,4 +1,5 @@
-//! Metrics of clients with a quota. They have the names that the example rules of Prometheus's JMX exporter give to Kafka's MBeans.
+//! Metrics of clients with a quota. They have the names that the example rules of Prometheus's JMX exporter give to
+//! Kafka's MBeans.
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
@@ -6,6 +7,8 @@ use crate::session::throttle::{Seen, Usage};
 use ottla_base::clock::Uptime;
 use std::fmt::{Display, Write};
 
+/// Writes one sample for each user or client id whose usage counts towards a quota. Clients without a quota are not
+/// measured.
 pub fn write(usage: &Usage, now: Uptime, exposition: &mut Exposition) {
     let seen = usage.seen(now);
     let mut each = |name, about, resources: &[&str], value: &dyn Fn(&Seen) -> f64| {
