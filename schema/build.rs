@@ -1,6 +1,7 @@
 //! Turns the message declarations in `messages/` into Rust: one struct per message, with `decode` and `encode`.
 //!
-//! `README.md` explains the notation. The generated code does not trust the array lengths in a frame when it allocates: see `wire.rs`.
+//! `README.md` explains the notation. The generated code does not trust the array lengths in a frame when it allocates:
+//! see `wire.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -68,7 +69,8 @@ impl Versions {
     }
 }
 
-/// One field, declared by a line like `name: []string?3+ @2+ #0 = null`: type, versions that allow null, versions, tag, default.
+/// One field, declared by a line like `name: []string?3+ @2+ #0 = null`: type, versions that allow null, versions, tag,
+/// default.
 struct Field {
     name: String,
     base: String,
@@ -299,7 +301,8 @@ impl Field {
                 format!("reader.nullable_array(flexible, {element})?"),
             )
         } else if self.is_struct() {
-            // A marker before a nullable struct tells whether it is null: an unsigned varint in tagged fields, else an `int8`.
+            // A marker before a nullable struct tells whether it is null: an unsigned varint in tagged fields, else an
+            // `int8`.
             let is_null = match self.tag {
                 Some(_) => "reader.uvarint()? == 0",
                 None => "reader.i8()? < 0",

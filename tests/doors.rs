@@ -1,7 +1,8 @@
 //! Checks which module may import which others. `ARCHITECTURE.md` has the same table for readers.
 //!
-//! Cargo separates the crates. This test does the same for the top-level modules of all crates, called rooms: it reads paths like `crate::…` and
-//! `ottla_disk::…`. A new import between rooms ("door") needs a line in this file, and a reason in the commit message.
+//! Cargo separates the crates. This test does the same for the top-level modules of all crates, called rooms: it reads
+//! paths like `crate::…` and `ottla_disk::…`. A new import between rooms ("door") needs a line in this file, and a
+//! reason in the commit message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,5 +1,6 @@
-//! Runs the targets of `fuzz/` without a nightly compiler: on the stored corpus, and on a fixed number of inputs that a seeded mutator derives from
-//! it. A failure prints the input; add it to the corpus. `OTTLA_FUZZ_ROUNDS` multiplies the number of inputs.
+//! Runs the targets of `fuzz/` without a nightly compiler: on the stored corpus, and on a fixed number of inputs that a
+//! seeded mutator derives from it. A failure prints the input; add it to the corpus. `OTTLA_FUZZ_ROUNDS` multiplies the
+//! number of inputs.
 
 #[allow(dead_code, reason = "each test uses its part of what they share")]
 mod support;

@@ -1,7 +1,9 @@
-//! Converts record batches from JSON and back. This is written independently, because the broker's own code is under test.
+//! Converts record batches from JSON and back. This is written independently, because the broker's own code is under
+//! test.
 //!
-//! `{"records": [["key", "value"], …], "codec": 0, "timestamp": …, "producer": [id, epoch, sequence], …}`. An array of such objects gives several
-//! batches, and a string is raw hex. `"broken": "crc"` and similar values corrupt the batch on purpose.
+//! `{"records": [["key", "value"], …], "codec": 0, "timestamp": …, "producer": [id, epoch, sequence], …}`. An array of
+//! such objects gives several batches, and a string is raw hex. `"broken": "crc"` and similar values corrupt the batch
+//! on purpose.
 
 use crate::codec::{Reader, hex, to_hex};
 use flate2::Compression;

@@ -1,4 +1,5 @@
-//! Normalizes responses: replaces everything that may differ between two correct servers, such as ids, times, ports, paths and the order of maps.
+//! Normalizes responses: replaces everything that may differ between two correct servers, such as ids, times, ports,
+//! paths and the order of maps.
 
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
@@ -49,7 +50,8 @@ impl Rules<'_> {
                 Value::Object(fields.collect::<Map<_, _>>())
             }
             Value::Array(elements) => self.array(name, elements),
-            // Kafka adds a Java dump of the request to the error message. It is removed, because the error code is enough.
+            // Kafka adds a Java dump of the request to the error message. It is removed, because the error code is
+            // enough.
             Value::String(text) if text.starts_with("Request Request(") => Value::Null,
             Value::String(text) => json!(self.text(name, text)),
             Value::Number(number) => number

@@ -1,4 +1,5 @@
-//! Builds requests from their declarations alone: all numbers are zero, all names are `t0`, and all lists have one element.
+//! Builds requests from their declarations alone: all numbers are zero, all names are `t0`, and all lists have one
+//! element.
 
 use crate::codec::uvarint;
 use crate::declarations::{Field, Message, within};

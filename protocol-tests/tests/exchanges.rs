@@ -1,6 +1,7 @@
-//! Runs the scripts and compares all responses with those of Apache Kafka, which are stored in `expected/` (`RECORD=1` records them again).
-//! `exchanges/` runs against the broker at `BOOTSTRAP_SERVERS`, `controller/` against the controller-only node at `CONTROLLER_SERVERS`, and `access/`
-//! against the broker with users at `SASL_SERVERS`. Without these variables, the test starts the nodes itself.
+//! Runs the scripts and compares all responses with those of Apache Kafka, which are stored in `expected/` (`RECORD=1`
+//! records them again). `exchanges/` runs against the broker at `BOOTSTRAP_SERVERS`, `controller/` against the
+//! controller-only node at `CONTROLLER_SERVERS`, and `access/` against the broker with users at `SASL_SERVERS`. Without
+//! these variables, the test starts the nodes itself.
 
 use protocol_tests::declarations::Declarations;
 use protocol_tests::script;

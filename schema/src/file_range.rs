@@ -4,7 +4,8 @@ use std::fs::File;
 use std::sync::Arc;
 use std::{fmt, io};
 
-/// A file that is opened only when its bytes are sent. A response may wait long for a slow client, and many clients may be slow.
+/// A file that is opened only when its bytes are sent. A response may wait long for a slow client, and many clients may
+/// be slow.
 pub trait Source: Send + Sync {
     fn open(self: Arc<Self>) -> io::Result<Arc<File>>;
 }

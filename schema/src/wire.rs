@@ -1,8 +1,8 @@
 //! Reads Kafka's primitive types from a frame, within a budget.
 //!
-//! A length in a frame is not trusted when memory is allocated. Before a vector is created, its elements must fit into the
-//! remaining bytes (each takes at least one), and their size in memory is charged to the frame's budget. Strings and bytes
-//! are slices of the frame. Unknown tagged fields are skipped, not kept.
+//! A length in a frame is not trusted when memory is allocated. Before a vector is created, its elements must fit into
+//! the remaining bytes (each takes at least one), and their size in memory is charged to the frame's budget. Strings
+//! and bytes are slices of the frame. Unknown tagged fields are skipped, not kept.
 
 use crate::uuid::Uuid;
 use crate::writer::{LONGEST_STRING, Records};

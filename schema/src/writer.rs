@@ -1,7 +1,8 @@
-//! Writes Kafka's primitive types. The result is a list of parts: bytes, and ranges of files that are sent without a copy.
+//! Writes Kafka's primitive types. The result is a list of parts: bytes, and ranges of files that are sent without a
+//! copy.
 //!
-//! A string that is too long for its field is cut, so that the message can still be read. Responses are sent that way. Requests and
-//! stored records must be complete, so `into_bytes` returns an error for them instead.
+//! A string that is too long for its field is cut, so that the message can still be read. Responses are sent that way.
+//! Requests and stored records must be complete, so `into_bytes` returns an error for them instead.
 
 use crate::file_range::FileRange;
 use crate::uuid::Uuid;
@@ -14,7 +15,8 @@ const COPY_BELOW: usize = 4096;
 /// Maximum length of a string in bytes. Compact lengths could express more, but Kafka's readers accept no more.
 pub const LONGEST_STRING: usize = i16::MAX as usize;
 
-/// A string does not fit into its field. Even a string that a client sent may not, because invalid UTF-8 grows when it is decoded.
+/// A string does not fit into its field. Even a string that a client sent may not, because invalid UTF-8 grows when it
+/// is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooLong;
 

@@ -146,7 +146,8 @@ fn batches_of_millions_of_records_delay_neither_other_producers_nor_shutdown() {
     drop(senders);
 }
 
-/// How often a request names the same partition. Other clients must be served meanwhile, and each request must end soon.
+/// How often a request names the same partition. Other clients must be served meanwhile, and each request must end
+/// soon.
 const OFTEN: usize = 250_000;
 
 #[test]

@@ -1,5 +1,5 @@
-//! The wall clock jumps, as after a correction by NTP or the restore of a virtual machine, or the process is suspended, as in a sleeping laptop.
-//! Clients that are alive must keep their sessions, and dead ones must lose them.
+//! The wall clock jumps, as after a correction by NTP or the restore of a virtual machine, or the process is suspended,
+//! as in a sleeping laptop. Clients that are alive must keep their sessions, and dead ones must lose them.
 
 use crate::duration;
 use crate::faults::Faults;

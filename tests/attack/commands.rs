@@ -26,7 +26,8 @@ const UNKNOWN_SERVER_ERROR: i16 = -1;
 /// `ask` replaces this character with a byte that is invalid in UTF-8.
 const NOISE: u8 = b'~';
 
-/// A name whose length fits into the protocol's string type, but no longer does once each invalid byte has become a replacement character.
+/// A name whose length fits into the protocol's string type, but no longer does once each invalid byte has become a
+/// replacement character.
 fn noise() -> String {
     "~".repeat(20_000)
 }

@@ -1,4 +1,5 @@
-//! Requests for the configs of many existing and unknown resources: other clients must not be delayed, and the size of responses must be limited.
+//! Requests for the configs of many existing and unknown resources: other clients must not be delayed, and the size of
+//! responses must be limited.
 
 use crate::stranger;
 use crate::support::client::{Client, frame};

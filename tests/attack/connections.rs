@@ -38,8 +38,8 @@ fn a_thousand_clients_that_connect_at_once_are_served_at_once() {
             clients.into_iter().map(|client| client.join().unwrap()).max().unwrap()
         })
     };
-    // If the kernel refuses a connection, the client retries after a second. On a busy machine a client may wait that long for other reasons, but not
-    // in each round.
+    // If the kernel refuses a connection, the client retries after a second. On a busy machine a client may wait that
+    // long for other reasons, but not in each round.
     let waited: Vec<Duration> = (0..5)
         .map(|_| longest())
         .take_while(|waited| *waited >= Duration::from_secs(1))
@@ -95,7 +95,8 @@ fn clients_that_read_no_responses_are_disconnected_and_hold_no_files_open() {
         let answer = client.produce("t", partition, records.clone()).unwrap();
         assert_eq!((answer.error_code, answer.base_offset), (0, 1), "{partition}");
     }
-    // The broker has disconnected these clients, which they notice at the next write. Clients that read their responses stay connected.
+    // The broker has disconnected these clients, which they notice at the next write. Clients that read their responses
+    // stay connected.
     let began = Instant::now();
     for mut stream in deaf {
         while stream.write_all(&[0]).is_ok() {
@@ -175,7 +176,8 @@ fn read_slowly(mut stream: TcpStream) {
     stream.read_exact(rest).unwrap();
 }
 
-/// Clients create fetch sessions and then remove all of their partitions, as fast as possible, and more than the cache can hold.
+/// Clients create fetch sessions and then remove all of their partitions, as fast as possible, and more than the cache
+/// can hold.
 #[test]
 fn frequent_changes_of_fetch_sessions_do_not_delay_other_clients() {
     let folder = TestFolder::make();

@@ -1,4 +1,5 @@
-//! Simulates faults of the machine: the wall clock jumps, or the disk is slow or fails. The broker loads the library `faults.c` for that.
+//! Simulates faults of the machine: the wall clock jumps, or the disk is slow or fails. The broker loads the library
+//! `faults.c` for that.
 
 use crate::support::Start;
 use std::fs::File;

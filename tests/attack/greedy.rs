@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 const CONNECTIONS: usize = 64;
 
-/// Sends these bytes repeatedly on many connections until the test has ended, and reads all responses. It uses only one thread, because the broker
-/// should be busy, not the machine.
+/// Sends these bytes repeatedly on many connections until the test has ended, and reads all responses. It uses only one
+/// thread, because the broker should be busy, not the machine.
 fn send_all_the_time(broker: &Broker, bytes: &[u8], has_ended: &AtomicBool) {
     let connect = |_| {
         let stream = TcpStream::connect(broker.address()).unwrap();

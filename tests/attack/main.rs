@@ -1,5 +1,5 @@
-//! Attacks by an outsider on a real process: raw bytes, hostile and repetitive requests, and a failing disk or clock. During each attack other
-//! clients must be served, and no acknowledged record may be lost.
+//! Attacks by an outsider on a real process: raw bytes, hostile and repetitive requests, and a failing disk or clock.
+//! During each attack other clients must be served, and no acknowledged record may be lost.
 //!
 //! `scripts/attack` runs them; `OTTLA_ATTACK=long` makes each attack last longer.
 

@@ -18,7 +18,8 @@ fn small() -> Bytes {
     batch("r", 1, 100, BatchSpec::default())
 }
 
-/// A request with one batch that waits for followers, and with many partitions of a topic that does not exist, which make the response long.
+/// A request with one batch that waits for followers, and with many partitions of a topic that does not exist, which
+/// make the response long.
 fn with_strangers(partitions: usize) -> ProduceRequest {
     let mut request = produce_request(-1, "t", 0, small());
     request.timeout_ms = 60_000;

@@ -1,5 +1,5 @@
-//! Sends very long and repetitive requests of each API: one list has many elements, with either equal or distinct names. The cost must be
-//! proportional to the length, other clients must be served, and memory must stay limited.
+//! Sends very long and repetitive requests of each API: one list has many elements, with either equal or distinct
+//! names. The cost must be proportional to the length, other clients must be served, and memory must stay limited.
 
 use crate::stranger;
 use crate::support::client::Client;
@@ -12,7 +12,8 @@ use protocol_tests::sample::{Plan, fill};
 use std::io::Write;
 use std::time::Duration;
 
-/// Size of a request, and the CPU time that it may take in a debug build. An algorithm that compares all names with each other takes several times as long.
+/// Size of a request, and the CPU time that it may take in a debug build. An algorithm that compares all names with
+/// each other takes several times as long.
 fn limits() -> (usize, Duration) {
     match std::env::var_os("OTTLA_ATTACK") {
         Some(_) => (8_000_000, Duration::from_secs(128)),

@@ -4,10 +4,12 @@ use crate::support::client::Client;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Longest acceptable wait of an unrelated client. Even a busy machine stays below it, while quadratic code or a held lock takes far longer.
+/// Longest acceptable wait of an unrelated client. Even a busy machine stays below it, while quadratic code or a held
+/// lock takes far longer.
 pub const TOO_LONG: Duration = Duration::from_secs(3);
 
-/// Runs an attack while an unrelated client requests metadata repeatedly. Returns the longest wait of that client and the result of the attack.
+/// Runs an attack while an unrelated client requests metadata repeatedly. Returns the longest wait of that client and
+/// the result of the attack.
 pub fn beside<T>(address: (&'static str, u16), attack: impl FnOnce() -> T) -> (Duration, T) {
     let ask = |client: &mut Client| drop(client.metadata().unwrap());
     asking(address, ask, attack)

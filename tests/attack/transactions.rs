@@ -40,8 +40,8 @@ fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
         transactional,
         ..numbered((producer.0 + more, producer.1), 0)
     };
-    // Same error codes as Kafka: 53 without a transactional id, and 49 if the transaction does not know the producer. If a request has several
-    // producers, all partitions fail.
+    // Same error codes as Kafka: 53 without a transactional id, and 49 if the transaction does not know the producer.
+    // If a request has several producers, all partitions fail.
     for (case, id, specs, codes) in [
         ("no id", None, [spec(true, 0), BatchSpec::default()], [53, 53]),
         ("an id", Some("a"), [spec(true, 0), BatchSpec::default()], [49, 0]),

@@ -1,5 +1,5 @@
-//! Kills a broker whose controller runs in another process. Wherever the broker is killed, its copy of the metadata log must continue exactly as the
-//! controller wrote it.
+//! Kills a broker whose controller runs in another process. Wherever the broker is killed, its copy of the metadata log
+//! must continue exactly as the controller wrote it.
 
 use crate::Death;
 use crate::Pace;
@@ -15,7 +15,8 @@ use ottla_base::record::batch::batches;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Runs several clusters in parallel, because most of the time is spent waiting until the controller notices that a broker was killed.
+/// Runs several clusters in parallel, because most of the time is spent waiting until the controller notices that a
+/// broker was killed.
 const TOGETHER: Pace = Pace { stride: 23, at_once: 6 };
 const METADATA: &str = "__cluster_metadata-0";
 

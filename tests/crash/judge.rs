@@ -12,8 +12,8 @@ const REMEMBERED: usize = 5;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 
-/// Checks a broker that was restarted after a crash, continues the script where it was interrupted, and checks again. The first step of `rest` was
-/// requested but not answered.
+/// Checks a broker that was restarted after a crash, continues the script where it was interrupted, and checks again.
+/// The first step of `rest` was requested but not answered.
 pub fn resume(client: &mut Client, rest: &[Step], model: &mut Model) -> Result<(), String> {
     let pending = rest.first();
     let stored = everything(client, model, pending)?;
@@ -89,8 +89,8 @@ fn configuration(client: &mut Client, name: &str, topic: &Topic, pending: Option
     Ok(())
 }
 
-/// Checks that a partition has every acknowledged batch that was not deleted, at its offset, followed by the pending batch or nothing. Returns
-/// whether the pending batch is there.
+/// Checks that a partition has every acknowledged batch that was not deleted, at its offset, followed by the pending
+/// batch or nothing. Returns whether the pending batch is there.
 pub fn records(
     acknowledged: &Partition,
     pending: Option<&Bytes>,
@@ -138,8 +138,8 @@ pub fn records(
     Ok(stored)
 }
 
-/// Checks that a compacted partition has the latest record of each key, and only records that were written at their offset. Returns whether the
-/// pending batch is there.
+/// Checks that a compacted partition has the latest record of each key, and only records that were written at their
+/// offset. Returns whether the pending batch is there.
 fn table(acknowledged: &Partition, pending: Option<&Bytes>, read: &Read) -> Result<bool, String> {
     let end = acknowledged.end;
     let written = acknowledged.batches.iter();
@@ -191,7 +191,8 @@ fn repeat(client: &mut Client, step: &Step, model: &mut Model, stored: bool) -> 
     Ok(())
 }
 
-/// Sends the last batches of a producer again. The broker must return their original offsets and write none of them twice.
+/// Sends the last batches of a producer again. The broker must return their original offsets and write none of them
+/// twice.
 fn remembers(client: &mut Client, topic: &str, index: i32, partition: &Partition) -> Result<(), String> {
     let numbered = |written: &&Written| written.numbered == Numbered::Yes;
     for written in partition.batches.iter().rev().filter(numbered).take(REMEMBERED) {

@@ -1,6 +1,8 @@
-//! Kills a broker (`kill -9`) at each change of a file. After a restart it must have everything that it had acknowledged, and nothing twice.
+//! Kills a broker (`kill -9`) at each change of a file. After a restart it must have everything that it had
+//! acknowledged, and nothing twice.
 //!
-//! Release builds have no crash points. By default only some of them are tried; `OTTLA_CRASH_POINTS=all` tries each one.
+//! Release builds have no crash points. By default only some of them are tried; `OTTLA_CRASH_POINTS=all` tries each
+//! one.
 #![cfg(debug_assertions)]
 
 mod follower;
@@ -33,7 +35,8 @@ const CHORES: [&str; 7] = [
     "replica.high.watermark.checkpoint.interval.ms",
 ];
 
-/// Which crash points are tried by default (the first and then every `stride`th), and how many brokers run at the same time.
+/// Which crash points are tried by default (the first and then every `stride`th), and how many brokers run at the same
+/// time.
 struct Pace {
     stride: u64,
     at_once: u64,
@@ -149,7 +152,8 @@ fn lives(
     })
 }
 
-/// Plays the steps and a clean stop with a broker that crashes on the way, and checks what it serves after restarts. Returns whether it crashed at all.
+/// Plays the steps and a clean stop with a broker that crashes on the way, and checks what it serves after restarts.
+/// Returns whether it crashed at all.
 fn one_life(
     start: &dyn Fn(Option<Death>) -> Result<Broker, String>,
     mut model: Model,

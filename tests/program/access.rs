@@ -32,7 +32,8 @@ use std::net::{TcpListener, TcpStream};
 
 /// Requests that need no authorization: versions, logins, and the client's own metrics.
 const OPEN: [i16; 5] = [17, 18, 36, 71, 72];
-/// Error codes of missing rights: for topics, groups, the cluster and transactional ids, and for delegation tokens, which anonymous clients can never use.
+/// Error codes of missing rights: for topics, groups, the cluster and transactional ids, and for delegation tokens,
+/// which anonymous clients can never use.
 const DENIED: [i64; 6] = [29, 30, 31, 53, 64, 65];
 /// Errors for invalid requests. The test generates its requests from the declarations, so many are invalid.
 const SENSELESS: [i64; 3] = [35, 42, 100];

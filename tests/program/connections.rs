@@ -1,5 +1,5 @@
-//! Connection limits: the number and rate of connections for the whole broker, a listener or an address, and which connection is closed to make room
-//! for a broker. Also pipelined requests.
+//! Connection limits: the number and rate of connections for the whole broker, a listener or an address, and which
+//! connection is closed to make room for a broker. Also pipelined requests.
 
 use crate::support::client::{Client, fetch_request, frame};
 use crate::support::log::batch;

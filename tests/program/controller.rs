@@ -257,7 +257,8 @@ fn an_observer_fetches_the_metadata_log_and_is_listed_with_its_log_end_offset() 
     assert_eq!(observer.last_caught_up_timestamp, observer.last_fetch_timestamp);
     assert_eq!(answer.nodes[0].listeners.len(), 2);
 
-    // An observer with an older high watermark gets the new one at once. If its high watermark is current, the request waits for new records.
+    // An observer with an older high watermark gets the new one at once. If its high watermark is current, the request
+    // waits for new records.
     at_end.max_wait_ms = 60_000;
     at_end.topics[0].partitions[0].high_watermark = first.high_watermark - 1;
     let (_, told) = ask(&mut client, 18, &at_end);

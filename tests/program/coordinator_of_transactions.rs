@@ -1,5 +1,5 @@
-//! Transactions in real processes: consumers with `read_committed` see committed records and no aborted ones, and a coordinator that crashes leaves
-//! no transaction half finished.
+//! Transactions in real processes: consumers with `read_committed` see committed records and no aborted ones, and a
+//! coordinator that crashes leaves no transaction half finished.
 
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::Cluster;
@@ -152,13 +152,15 @@ fn committed(client: &mut Client) -> (i64, usize) {
     (stable, aborted)
 }
 
-/// The number of aborted transactions, or `None` while one is open. After a coordinator crash a marker may be written twice.
+/// The number of aborted transactions, or `None` while one is open. After a coordinator crash a marker may be written
+/// twice.
 fn ended(client: &mut Client, topic: &str) -> Option<usize> {
     let (stable, end, aborted) = read(client, topic);
     (stable == end).then_some(aborted)
 }
 
-/// The last stable offset, the log end offset, and the number of aborted transactions reported to a consumer that reads the whole log.
+/// The last stable offset, the log end offset, and the number of aborted transactions reported to a consumer that reads
+/// the whole log.
 fn read(client: &mut Client, topic: &str) -> (i64, i64, usize) {
     let (mut at, mut aborted) = (0, BTreeSet::new());
     loop {
@@ -324,7 +326,8 @@ fn all_partition_leaders_get_transaction_markers_even_if_the_coordinator_dies() 
     let (away, other) = (home % 3 + 1, (home + 1) % 3 + 1);
     cluster.take(away).kill();
     assert_eq!(end(&mut client, producer, false), 0);
-    // The transaction cannot complete without the killed broker's partition. The next coordinator has to wait for it, too.
+    // The transaction cannot complete without the killed broker's partition. The next coordinator has to wait for it,
+    // too.
     assert_eq!(state(&mut client), "PrepareAbort");
     cluster.take(home).kill();
     cluster.start_broker(away);

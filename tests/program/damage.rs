@@ -1,5 +1,5 @@
-//! Damages the files of a stopped node. It must start, serve everything else, and have all acknowledged records, no matter whether it was stopped
-//! cleanly or killed.
+//! Damages the files of a stopped node. It must start, serve everything else, and have all acknowledged records, no
+//! matter whether it was stopped cleanly or killed.
 
 use crate::support::client::Client;
 use crate::support::log::{batch, content, numbered, read_all};
@@ -83,7 +83,8 @@ impl Base {
         (copy, broker)
     }
 
-    /// Checks that all records are there, that retries are detected, and that new records are accepted. Skips the topics in `hurt`.
+    /// Checks that all records are there, that retries are detected, and that new records are accepted. Skips the
+    /// topics in `hurt`.
     fn whole(&self, case: &str, client: &mut Client, hurt: &[&str]) {
         let case = format!("{case}, {}", self.case);
         client.await_leaders().expect(&case);

@@ -1,4 +1,5 @@
-//! Acknowledged records and offsets must survive a leader crash, and nothing may be acknowledged with too few in-sync replicas.
+//! Acknowledged records and offsets must survive a leader crash, and nothing may be acknowledged with too few in-sync
+//! replicas.
 
 use crate::support::client::Client;
 use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT, led_by};

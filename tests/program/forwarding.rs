@@ -123,7 +123,8 @@ async fn a_controller_that_refuses_an_envelope_is_not_asked_again() {
     }
 }
 
-/// The expected bytes are the responses of Apache Kafka 4.3.1 after its controller had been offline for a minute, without headers.
+/// The expected bytes are the responses of Apache Kafka 4.3.1 after its controller had been offline for a minute,
+/// without headers.
 #[test]
 fn forwarded_requests_that_time_out_get_the_same_responses_as_in_kafka() {
     check::<CreateTopicsRequest>(

@@ -1,5 +1,5 @@
-//! Malformed frames and misbehaving connections. A normal client must not be affected. The broker must keep running, and its memory must stay below
-//! eight times the frame size plus 1 MiB.
+//! Malformed frames and misbehaving connections. A normal client must not be affected. The broker must keep running,
+//! and its memory must stay below eight times the frame size plus 1 MiB.
 
 use crate::support::client::{Client, frame, produce_request};
 use crate::support::log::batch;

@@ -1,4 +1,5 @@
-//! Brokers without a controller: how a broker exits that cannot join a cluster, and what running brokers answer meanwhile.
+//! Brokers without a controller: how a broker exits that cannot join a cluster, and what running brokers answer
+//! meanwhile.
 
 use crate::support::client::Client;
 use crate::support::roles::CLUSTER;

@@ -28,7 +28,8 @@ fn record(key: &[u8], size: usize) -> Bytes {
     batch.finish(Compression::of(Codec::None))
 }
 
-/// The largest possible batch: a Produce request with it for a topic with a one-letter name has exactly the maximum size.
+/// The largest possible batch: a Produce request with it for a topic with a one-letter name has exactly the maximum
+/// size.
 fn largest_record() -> Bytes {
     const NEARLY: usize = LARGEST_REQUEST - 1_000;
     let request = frame(&produce_request(-1, "t", 0, record(b"k", NEARLY)), 9, 1);
@@ -45,7 +46,8 @@ fn produce(client: &mut Client, topic: &str, records: Bytes) -> i16 {
     answer.responses[0].partition_responses[0].error_code
 }
 
-/// The batch must be acknowledged by all replicas, readable, and copied to a new replica, although the limits for fetches are smaller.
+/// The batch must be acknowledged by all replicas, readable, and copied to a new replica, although the limits for
+/// fetches are smaller.
 #[test]
 fn the_largest_possible_batch_can_be_replicated_and_fetched() {
     let cluster = Cluster::start(&[("message.max.bytes", "2147483647")]);
@@ -65,7 +67,8 @@ fn the_largest_possible_batch_can_be_replicated_and_fetched() {
     assert_eq!((read.error_code, read.high_watermark), (0, 2));
 }
 
-/// A batch may be as large as `max.message.bytes` and `segment.bytes`, but no larger. Compaction must be able to read it even with small buffers.
+/// A batch may be as large as `max.message.bytes` and `segment.bytes`, but no larger. Compaction must be able to read
+/// it even with small buffers.
 #[test]
 fn the_largest_batch_of_a_topic_is_compacted() {
     const LARGEST: usize = 5 << 20;
@@ -123,8 +126,8 @@ fn the_largest_batch_of_a_topic_is_compacted() {
     );
 }
 
-/// Topic names become folder names, with the partition number and a suffix like `-future` or `-delete`. As in Apache Kafka, if a name is too long for
-/// the suffix, only moving the log to another log dir fails.
+/// Topic names become folder names, with the partition number and a suffix like `-future` or `-delete`. As in Apache
+/// Kafka, if a name is too long for the suffix, only moving the log to another log dir fails.
 #[test]
 fn topics_with_very_long_names_can_be_created_and_deleted() {
     const LONGEST: usize = 249;
@@ -184,7 +187,8 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
 }
 
 #[allow(clippy::too_many_lines)]
-/// Uses the longest string that the protocol allows as group id and as offset metadata, which `offset.metadata.max.bytes` can permit.
+/// Uses the longest string that the protocol allows as group id and as offset metadata, which
+/// `offset.metadata.max.bytes` can permit.
 #[test]
 fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused() {
     const LONGEST: usize = 32_767;

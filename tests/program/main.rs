@@ -1,5 +1,5 @@
-//! Tests of the whole program: each starts real processes and uses them as clients and operators do. They share one binary, so that it is linked only
-//! once. `cargo test --test program groups::` runs a part of them.
+//! Tests of the whole program: each starts real processes and uses them as clients and operators do. They share one
+//! binary, so that it is linked only once. `cargo test --test program groups::` runs a part of them.
 
 mod access;
 mod addresses;

@@ -182,7 +182,8 @@ fn quota_metrics_exist_only_for_clients_with_a_quota() {
     assert_eq!(send(), 0);
     assert_eq!(of_client("byte_rate"), None, "nobody has a quota");
     limit(1e9);
-    // The rate of a single request drops to zero after eleven seconds, and a busy machine may take that long to read it.
+    // The rate of a single request drops to zero after eleven seconds, and a busy machine may take that long to read
+    // it.
     let mut rates = std::iter::repeat_with(|| {
         assert_eq!(send(), 0);
         of_client("byte_rate").unwrap()
@@ -238,7 +239,8 @@ fn a_running_broker_is_healthy_and_invalid_http_requests_are_refused() {
     assert!(watched.exchange("\0\0\0\u{7}").starts_with("HTTP/1.1 400 "));
 }
 
-/// Health checks must be answered quickly even if hundreds of connections send nothing and closed ones are replaced at once.
+/// Health checks must be answered quickly even if hundreds of connections send nothing and closed ones are replaced at
+/// once.
 #[test]
 fn silent_http_connections_do_not_delay_health_checks() {
     const SILENT: usize = 500;

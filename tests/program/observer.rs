@@ -1,7 +1,8 @@
 //! Tests a broker's copy of the metadata log against Apache Kafka's own controller and broker.
 //!
-//! This takes a minute and needs Java, so it runs only on request: `KAFKA=compat/kafka cargo test --test program observer:: -- --test-threads 1`.
-//! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
+//! This takes a minute and needs Java, so it runs only on request: `KAFKA=compat/kafka cargo test --test program
+//! observer:: -- --test-threads 1`. `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the
+//! controllers.
 
 use crate::remote_log::first_high_watermark;
 use ottla_base::clock::SystemClock;

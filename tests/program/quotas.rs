@@ -1,4 +1,5 @@
-//! Client quotas: the response tells a client over its quota how long it is throttled, and the broker reads no more requests from it until then.
+//! Client quotas: the response tells a client over its quota how long it is throttled, and the broker reads no more
+//! requests from it until then.
 
 use crate::support::client::{Client, fetch_request, frame, produce_request};
 use crate::support::cluster::Cluster;
@@ -59,7 +60,8 @@ fn records(bytes: usize) -> Bytes {
     batch("limited", 1, bytes, BatchSpec::default())
 }
 
-/// Measures the time until a request is answered and the next one, too. The throttling begins with the response, which may arrive late.
+/// Measures the time until a request is answered and the next one, too. The throttling begins with the response, which
+/// may arrive late.
 fn until_heard<T>(client: &mut Client, ask: impl FnOnce(&mut Client) -> T) -> (T, Duration) {
     let began = Instant::now();
     let answer = ask(client);

@@ -209,8 +209,8 @@ fn a_waiting_produce_request_does_not_extend_connections_max_idle_ms() {
     });
 }
 
-/// Otherwise the next leader could not detect retries: if several responses were lost and other batches came later, it would no longer know all of
-/// these batches.
+/// Otherwise the next leader could not detect retries: if several responses were lost and other batches came later, it
+/// would no longer know all of these batches.
 #[test]
 fn an_idempotent_batch_is_appended_only_after_the_response_to_the_previous_one() {
     let cluster = Cluster::start(&PATIENT);

@@ -1,4 +1,5 @@
-//! If the configuration makes a start impossible, the program exits with status 1 and one line that names the problem. Minor problems cause only a warning.
+//! If the configuration makes a start impossible, the program exits with status 1 and one line that names the problem.
+//! Minor problems cause only a warning.
 
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder};

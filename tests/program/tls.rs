@@ -1,4 +1,5 @@
-//! TLS listeners, tested from outside: which clients are accepted, which principal they get, and what happens when certificates change at runtime.
+//! TLS listeners, tested from outside: which clients are accepted, which principal they get, and what happens when
+//! certificates change at runtime.
 
 use crate::support::certificates::{Authority, Identity, connect, connect_as, connect_by, connect_in, known};
 use crate::support::client::{Client, frame};
@@ -177,7 +178,8 @@ fn a_request_sent_together_with_a_tls_close_notify_is_answered() {
                 conn.process_new_packets().unwrap();
             }
         }
-        // With TLS 1.3 the client's last handshake message is sent together with the request and the end of the session.
+        // With TLS 1.3 the client's last handshake message is sent together with the request and the end of the
+        // session.
         conn.send_close_notify();
         let mut last = Vec::new();
         while conn.wants_write() {

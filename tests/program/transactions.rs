@@ -23,7 +23,8 @@ const TRANSACTION_COORDINATOR_FENCED: i16 = 52;
 const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 const TRANSACTION_ABORTABLE: i16 = 120;
 
-/// Writes the end markers of a producer to both partitions of `t` and to one that does not exist. Returns the error codes.
+/// Writes the end markers of a producer to both partitions of `t` and to one that does not exist. Returns the error
+/// codes.
 fn end(client: &mut Client, epochs: (i16, i32), transaction_version: i8) -> Vec<i16> {
     let topic = |name: &str, indexes: &[i32]| WritableTxnMarkerTopic {
         name: name.into(),

@@ -1,5 +1,5 @@
-//! Makes the randomness inside libraries repeatable, so that a schedule can be repeated: the order of each `HashMap`, and which branch of a `select!`
-//! is polled first.
+//! Makes the randomness inside libraries repeatable, so that a schedule can be repeated: the order of each `HashMap`,
+//! and which branch of a `select!` is polled first.
 
 /// Replaces the C library's function of this name, from which the standard library seeds its hash maps.
 ///

@@ -1,4 +1,5 @@
-//! Races commits, appends and a failover: a coordinator may answer a command only once all in-sync replicas have the records that the answer depends on.
+//! Races commits, appends and a failover: a coordinator may answer a command only once all in-sync replicas have the
+//! records that the answer depends on.
 
 use crate::scene::{NOW, Scene, follower_reads, led_by};
 use bytes::Bytes;

@@ -1,5 +1,6 @@
-//! Races leader changes, fetches and the high watermark. Two replicas copy from each other while the controller switches the leader, and each replica
-//! learns of that at a different time. Records acknowledged with `acks=all` must survive, and both replicas must be identical in the end.
+//! Races leader changes, fetches and the high watermark. Two replicas copy from each other while the controller
+//! switches the leader, and each replica learns of that at a different time. Records acknowledged with `acks=all` must
+//! survive, and both replicas must be identical in the end.
 
 use crate::scene::{NOW, Scene, follower_reads, led_by};
 use bytes::Bytes;
@@ -84,7 +85,8 @@ fn settle(replicas: &Replicas) {
         let (ends, committed) = (ends(), replicas[1].log().high_watermark());
         ends[0] == ends[1]
             && committed == ends[1]
-            // Compares the epochs of the last records, not the latest epochs: a leader without new records has begun an epoch that its follower does not know.
+            // Compares the epochs of the last records, not the latest epochs: a leader without new records has begun an
+            // epoch that its follower does not know.
             && replicas[0].log().epoch_at(ends[0] - 1) == replicas[1].log().epoch_at(ends[1] - 1)
     };
     while !is_settled() {
@@ -92,7 +94,8 @@ fn settle(replicas: &Replicas) {
     }
 }
 
-/// Produces to the replica that seems to be the leader. Waits until all in-sync replicas have the record, or the result is unknown.
+/// Produces to the replica that seems to be the leader. Waits until all in-sync replicas have the record, or the result
+/// is unknown.
 async fn produce(replicas: &Replicas, value: u8, acknowledged: &Acknowledged) {
     let mut batch = BatchBuilder::new(BatchSpec::default());
     batch.push(NOW, Some(b"k"), Some(&[value]), &[]);

@@ -1,5 +1,6 @@
-//! Finds race conditions: runs the real modules `log`, `replication`, `coordinator` and `quorum` under random thread schedules. shuttle runs all tasks on one
-//! thread, and decides at each lock, each atomic and before each change of a file which task continues. A seed determines the schedule.
+//! Finds race conditions: runs the real modules `log`, `replication`, `coordinator` and `quorum` under random thread
+//! schedules. shuttle runs all tasks on one thread, and decides at each lock, each atomic and before each change of a
+//! file which task continues. A seed determines the schedule.
 //!
 //!     cargo test --features schedules --test schedules                             # the usual number of schedules
 //!     cargo test --features schedules --test schedules -- --model commits --seed 7   # repeats one schedule

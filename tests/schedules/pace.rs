@@ -1,5 +1,5 @@
-//! Decides which task continues. Besides random switches it suspends tasks for long, as a busy machine does with threads. Many races only appear if
-//! another task finishes all of its work meanwhile.
+//! Decides which task continues. Besides random switches it suspends tasks for long, as a busy machine does with
+//! threads. Many races only appear if another task finishes all of its work meanwhile.
 
 use ottla_base::system::seeded::SplitMix;
 use shuttle::current::TaskId;

@@ -1,5 +1,6 @@
-//! Races a consumer against compaction, retention and truncation. With `read_committed` at a follower (KIP-392) it must never see a record of an
-//! aborted transaction, and must get the latest committed record of each key, whatever happens to the segments meanwhile.
+//! Races a consumer against compaction, retention and truncation. With `read_committed` at a follower (KIP-392) it must
+//! never see a record of an aborted transaction, and must get the latest committed record of each key, whatever happens
+//! to the segments meanwhile.
 
 use crate::scene::{NOW, Scene, TOPIC_ID, led_by, partition_with};
 use bytes::Bytes;
@@ -121,7 +122,8 @@ fn append(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {
     partition.log().roll(NOW).expect("a log that works");
 }
 
-/// Simulates a leader that dies before all of its records are committed. The next leader writes other records at the same offsets.
+/// Simulates a leader that dies before all of its records are committed. The next leader writes other records at the
+/// same offsets.
 fn follow(partition: &Partition) {
     let kept = TRANSACTIONS / 2;
     append(partition, 1, kept, STEP * kept);
@@ -188,7 +190,8 @@ fn check(seen: &BTreeSet<i64>) {
     }
 }
 
-/// Handles a response as a consumer does: notes the offsets of the records that it would return, and returns the next offset to fetch.
+/// Handles a response as a consumer does: notes the offsets of the records that it would return, and returns the next
+/// offset to fetch.
 fn take(answer: &PartitionData, from: i64, seen: &mut BTreeSet<i64>) -> i64 {
     let Some(Records::Files(ranges)) = &answer.records else {
         return from;

@@ -1,5 +1,5 @@
-//! Races produce requests, segment rolls and flushes. Each acknowledged batch must be in the log once, at its offset, and everything below the
-//! flushed offset must really be flushed.
+//! Races produce requests, segment rolls and flushes. Each acknowledged batch must be in the log once, at its offset,
+//! and everything below the flushed offset must really be flushed.
 
 use crate::scene::{NOW, Scene, alone};
 use ottla_base::record::compress::Compression;

@@ -49,7 +49,8 @@ pub struct Recreator {
 }
 
 impl Life {
-    /// Whether `all` has every acknowledged record. A power failure of a single-node cluster may lose unflushed records, so they no longer count then.
+    /// Whether `all` has every acknowledged record. A power failure of a single-node cluster may lose unflushed
+    /// records, so they no longer count then.
     fn is_in(&mut self, all: &BTreeMap<i64, String>) -> bool {
         if self.losses != losses() {
             self.written.clear();
@@ -125,8 +126,8 @@ impl Recreator {
         }
     }
 
-    /// Repeats the request until the record is acknowledged, which may write it more than once. Since Produce v13 the request names the topic by id,
-    /// so the leader cannot write to the wrong incarnation.
+    /// Repeats the request until the record is acknowledged, which may write it more than once. Since Produce v13 the
+    /// request names the topic by id, so the leader cannot write to the wrong incarnation.
     pub async fn write(&mut self, life: &mut Life) {
         life.tried += 1;
         let value = format!("life {}/{}", life.number, life.tried);

@@ -71,8 +71,8 @@ pub fn nodes() -> &'static [HostId] {
     }
 }
 
-/// Settings of controllers and brokers. Sessions are short so that many expire within a simulated minute, and segments are small so that logs roll,
-/// shrink and get compacted.
+/// Settings of controllers and brokers. Sessions are short so that many expire within a simulated minute, and segments
+/// are small so that logs roll, shrink and get compacted.
 const SETTINGS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
     (
@@ -94,7 +94,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("log.flush.start.offset.checkpoint.interval.ms", "3000"),
     ("log.cleaner.backoff.ms", "1000"),
     ("log.cleaner.min.cleanable.ratio", "0.1"),
-    // Longer than any broker is offline. A broker that missed a marker or tombstone would otherwise keep the records that it ends, as in Kafka.
+    // Longer than any broker is offline. A broker that missed a marker or tombstone would otherwise keep the records
+    // that it ends, as in Kafka.
     ("log.cleaner.delete.retention.ms", "20000"),
     ("internal.metadata.delete.delay.millis", "1000"),
     ("metadata.max.retention.bytes", "20000"),
@@ -271,7 +272,8 @@ impl Cluster {
             for partition in all_partitions() {
                 let end = flushed_end(&self.folder(node).join(partition.to_string()));
                 self.history.note(format_args!("{partition} was flushed up to {end}"));
-                // A transaction counts only with its marker, which may be at any later offset, so every record of this topic may be lost.
+                // A transaction counts only with its marker, which may be at any later offset, so every record of this
+                // topic may be lost.
                 let lost_from = if partition.topic == &PARTS { 0 } else { end };
                 self.history.forgive_from(partition, lost_from);
                 if end == 0 {

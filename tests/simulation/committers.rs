@@ -64,8 +64,8 @@ impl Committer {
             .note(format_args!("{} has committed {times} times", self.group));
     }
 
-    /// Checks the committed offset. A former coordinator may return old offsets until it learns that it was replaced, so the check is repeated.
-    /// Nothing is committed meanwhile: a lost commit would stay lost.
+    /// Checks the committed offset. A former coordinator may return old offsets until it learns that it was replaced,
+    /// so the check is repeated. Nothing is committed meanwhile: a lost commit would stay lost.
     async fn check(&self, client: &mut Client, done: i64, tried: i64) {
         let (until, before) = (Instant::now() + PATIENCE, losses());
         loop {

@@ -1,4 +1,5 @@
-//! Damages the files of one broker while it is stopped. No acknowledged record may be lost, because other replicas have them.
+//! Damages the files of one broker while it is stopped. No acknowledged record may be lost, because other replicas have
+//! them.
 
 use crate::cluster::Cluster;
 use crate::history::History;
@@ -122,8 +123,8 @@ impl Damage {
     }
 }
 
-/// Reverts one page to its last flushed state, as a power failure can do: the page in which the flushed part of a segment ends. Does this only if
-/// later pages contain a whole batch. Returns the name of the file.
+/// Reverts one page to its last flushed state, as a power failure can do: the page in which the flushed part of a
+/// segment ends. Does this only if later pages contain a whole batch. Returns the name of the file.
 pub fn lose_page_within_tail(folder: &Path) -> io::Result<Option<String>> {
     let flushed = disk::flushed_files(folder)?;
     for file in sorted(folder)?.into_iter().rev() {
@@ -140,7 +141,8 @@ pub fn lose_page_within_tail(folder: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-/// Reverts the first page of the latest segment that changed since the last flush. Returns whether there was such a page.
+/// Reverts the first page of the latest segment that changed since the last flush. Returns whether there was such a
+/// page.
 pub fn lose_changed_page(folder: &Path) -> io::Result<bool> {
     let flushed = disk::flushed_files(folder)?;
     let is_log = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");

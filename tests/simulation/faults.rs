@@ -39,7 +39,8 @@ const KINDS: [Kind; 10] = [
     Kind::FullDisk,
 ];
 
-/// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to understand.
+/// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
+/// understand.
 fn some_kinds() -> Vec<Kind> {
     let needs_others = [Kind::ReturnAlone, Kind::Damage];
     let possible = KINDS
@@ -56,7 +57,8 @@ fn some_kinds() -> Vec<Kind> {
 pub struct Faults {
     pub cluster: Arc<Cluster>,
     pub history: Arc<History>,
-    /// The only broker whose power may fail. Records are acknowledged once two brokers have them in the page cache, so they would be lost if both lost power.
+    /// The only broker whose power may fail. Records are acknowledged once two brokers have them in the page cache, so
+    /// they would be lost if both lost power.
     pub weak: HostId,
 }
 
@@ -199,7 +201,8 @@ impl Faults {
         self.history.note("links are mended");
     }
 
-    /// Restarts a broker that has lost records while it can reach the controller but not the replicas that have them. Then another broker dies.
+    /// Restarts a broker that has lost records while it can reach the controller but not the replicas that have them.
+    /// Then another broker dies.
     async fn come_back_alone(&self) {
         let others: Vec<HostId> = brokers().iter().copied().filter(|node| *node != self.weak).collect();
         self.history.note(format_args!(

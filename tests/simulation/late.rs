@@ -1,4 +1,5 @@
-//! Requests that arrive late over a separate connection, after their producer has given up or has received the answer to a retry.
+//! Requests that arrive late over a separate connection, after their producer has given up or has received the answer
+//! to a retry.
 
 use crate::client::{Client, TRANSACTION};
 use crate::cluster::losses;
@@ -53,8 +54,9 @@ impl Late {
         self.requests.push(request);
     }
 
-    /// Drops delayed requests of a producer that now starts using this id and epoch. This can only happen if a single node has lost the end of its
-    /// log, because coordinators never reuse an epoch. The delayed requests would then count as new, as in Kafka.
+    /// Drops delayed requests of a producer that now starts using this id and epoch. This can only happen if a single
+    /// node has lost the end of its log, because coordinators never reuse an epoch. The delayed requests would then
+    /// count as new, as in Kafka.
     pub fn begin_epoch(&mut self, producer: (i64, i16), history: &History) {
         let kept = self.requests.len();
         self.requests.retain(|request| request.producer() != Some(producer));

@@ -1,12 +1,13 @@
-//! Simulates whole clusters from a seed: a controller, three brokers and their clients run on one thread, while hosts crash, lose power, pause and
-//! lose their connections.
+//! Simulates whole clusters from a seed: a controller, three brokers and their clients run on one thread, while hosts
+//! crash, lose power, pause and lose their connections.
 //!
 //!     cargo test --features simulation --test simulation                     # the usual number of seeds
 //!     cargo test --features simulation --test simulation -- --seed 7         # one seed, with all its events
 //!     cargo test --features simulation --test simulation -- --from 1000 --seeds 5000
 //!     cargo test --features simulation --test simulation -- --break-rules    # checks that the checker notices errors
 //!
-//! `scripts/simulate` runs for hours. Each seed runs in its own process, so that no state is left over from another one.
+//! `scripts/simulate` runs for hours. Each seed runs in its own process, so that no state is left over from another
+//! one.
 
 mod admins;
 mod again;

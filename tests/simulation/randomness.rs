@@ -1,4 +1,5 @@
-//! Makes the randomness inside libraries depend on the seed: the order of each `HashMap`, and which branch of a `select!` is polled first.
+//! Makes the randomness inside libraries depend on the seed: the order of each `HashMap`, and which branch of a
+//! `select!` is polled first.
 
 use ottla_base::system::simulated::chance;
 

@@ -107,7 +107,8 @@ pub async fn earliest(client: &mut Client, partition: Partition) -> i64 {
     }
 }
 
-/// Returns the offsets and values of records that are neither aborted nor control records, and the offset after the last batch.
+/// Returns the offsets and values of records that are neither aborted nor control records, and the offset after the
+/// last batch.
 fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, String)>, i64) {
     let Some(Records::Bytes(bytes)) = &data.records else {
         return (Vec::new(), from);

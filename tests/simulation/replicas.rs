@@ -24,7 +24,8 @@ fn content_of(folder: &Path) -> Result<Content, String> {
         .filter(|path| path.extension().is_some_and(|kind| kind == "log"))
         .collect();
     logs.sort();
-    // The records of these segments are deleted, and the files soon will be. A power failure may have damaged them, so they are skipped.
+    // The records of these segments are deleted, and the files soon will be. A power failure may have damaged them, so
+    // they are skipped.
     let start = log_start(folder);
     let is_deleted = |next: &PathBuf| base_offset(next) <= start;
     let first = logs.iter().skip(1).take_while(|next| is_deleted(next)).count();
@@ -80,8 +81,8 @@ fn log_start(folder: &Path) -> i64 {
     told.unwrap_or(0)
 }
 
-/// Compares two replicas. Records at the same offset must be equal. Unless the topic is compacted, both must have the same offsets, except at the
-/// start, because each replica deletes old segments at its own time.
+/// Compares two replicas. Records at the same offset must be equal. Unless the topic is compacted, both must have the
+/// same offsets, except at the start, because each replica deletes old segments at its own time.
 fn difference(one: &Content, other: &Content, is_compacted: bool) -> Option<String> {
     if one.end != other.end {
         return Some(format!("their ends are {} and {}", one.end, other.end));

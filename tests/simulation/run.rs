@@ -33,8 +33,8 @@ const RAGE: Duration = Duration::from_secs(45);
 /// Time limit for clients to finish after the last fault.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Time limit for reads that wait for the end of a transaction. A single node may have lost the end marker, and then the transaction is open until it
-/// times out.
+/// Time limit for reads that wait for the end of a transaction. A single node may have lost the end marker, and then
+/// the transaction is open until it times out.
 fn patience_with_transactions() -> Duration {
     match losses() {
         0 => PATIENCE,
@@ -240,7 +240,8 @@ impl Clients {
     }
 }
 
-/// Makes each broker lead every partition once. Each must have all records, group offsets and transactions, and accept new ones.
+/// Makes each broker lead every partition once. Each must have all records, group offsets and transactions, and accept
+/// new ones.
 async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) -> bool {
     for leader in brokers() {
         let mut admin = Admin::new(history.clone());
@@ -260,7 +261,8 @@ async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) 
                 Err(_) => history.waited_for(format_args!("{partition} cannot be read while {leader} leads")),
             }
         }
-        // If a partition could not be read, its records would also be missing from the transactions, so those are checked only if all partitions are complete.
+        // If a partition could not be read, its records would also be missing from the transactions, so those are
+        // checked only if all partitions are complete.
         let is_complete = held.len() == all_partitions().count();
         for (name, written) in transactions.iter().filter(|_| is_complete) {
             let judged = transactions::judge(name, written, &held, history);

@@ -1,4 +1,5 @@
-//! Scripted scenarios ("stories") that random faults would hit only once in thousands of seeds. Each has its own cluster or single node.
+//! Scripted scenarios ("stories") that random faults would hit only once in thousands of seeds. Each has its own
+//! cluster or single node.
 
 use crate::admins::Admin;
 use crate::again;
@@ -197,8 +198,8 @@ async fn lost_page(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A replica has replaced a record that only it had. Then its power fails, and its disk still has the old record. Each record fills exactly one page,
-/// so the old record fits between its neighbours.
+/// A replica has replaced a record that only it had. Then its power fails, and its disk still has the old record. Each
+/// record fills exactly one page, so the old record fits between its neighbours.
 async fn replaced_record(stage: &Stage) {
     topics::LONG.create().await;
     let partition = topics::LONG.partition(0);
@@ -269,8 +270,9 @@ async fn copied_compacted_log(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A topic is deleted and created again while a broker is offline. The broker's disk does not have the file with the topic id, so it must not confuse
-/// the two. `records` is the number of records in the new topic when the broker returns.
+/// A topic is deleted and created again while a broker is offline. The broker's disk does not have the file with the
+/// topic id, so it must not confuse the two. `records` is the number of records in the new topic when the broker
+/// returns.
 async fn topic_created_again(stage: &Stage, records: usize) {
     let mut recreator = Recreator::new(stage.history.clone());
     let mut old = recreator.begin(0).await;
@@ -293,7 +295,8 @@ async fn topic_created_again(stage: &Stage, records: usize) {
     recreator.check(&mut new).await;
 }
 
-/// All brokers stop one after the other. The last one was the only in-sync replica, and is started first, with old files that were copied while it ran.
+/// All brokers stop one after the other. The last one was the only in-sync replica, and is started first, with old
+/// files that were copied while it ran.
 async fn old_copy(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;
@@ -420,7 +423,8 @@ async fn desert_as(stage: &Stage, name: String, timeout: Duration) {
     Transactional { name, history }.desert(timeout).await;
 }
 
-/// A single node restarts without some of its records. Consumers with `read_committed` must get past the transaction that was open in the partition.
+/// A single node restarts without some of its records. Consumers with `read_committed` must get past the transaction
+/// that was open in the partition.
 async fn lose(stage: &Stage, damage: Damage, partitions: &str) {
     stage.cluster.kill(1).await;
     disk::note_loss(1);

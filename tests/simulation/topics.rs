@@ -150,8 +150,8 @@ impl Topic {
         (0..self.partitions).map(|index| self.partition(index))
     }
 
-    /// Whether the log always starts at offset 0. Compaction keeps the log start offset even if it removes the record there, so consumers that lag
-    /// can continue.
+    /// Whether the log always starts at offset 0. Compaction keeps the log start offset even if it removes the record
+    /// there, so consumers that lag can continue.
     pub fn loses_nothing(&self) -> bool {
         self.name == LATEST.name || self.name == PARTS.name
     }

@@ -1,4 +1,5 @@
-//! Transactional producers that write to several partitions and commit a group's offset. Readers must see all of a transaction or nothing.
+//! Transactional producers that write to several partitions and commit a group's offset. Readers must see all of a
+//! transaction or nothing.
 
 use crate::client::{Client, GROUP, TRANSACTION};
 use crate::cluster::losses;
@@ -31,7 +32,8 @@ const PATIENCE: Duration = Duration::from_secs(15);
 pub const LONG: Duration = Duration::from_secs(60);
 const SHORT: Duration = Duration::from_secs(2);
 
-/// Errors after which a request is retried: the broker is not ready or not responsible, or the previous transaction is still ending.
+/// Errors after which a request is retried: the broker is not ready or not responsible, or the previous transaction is
+/// still ending.
 const AGAIN: [i16; 11] = [3, 5, 6, 7, 13, 14, 15, 16, 19, 20, 51];
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 

@@ -1,4 +1,5 @@
-//! Idempotent producers. Each writes numbered records to one partition, and retries each batch until it is acknowledged.
+//! Idempotent producers. Each writes numbered records to one partition, and retries each batch until it is
+//! acknowledged.
 
 use crate::client::Client;
 use crate::cluster::{is_alone, losses};
@@ -185,7 +186,8 @@ impl Writer {
                 (Some(OUT_OF_ORDER_SEQUENCE_NUMBER), _) if is_alone() => return Written::Forgotten,
                 _ => {}
             }
-            // Out-of-order sequence errors are retried, too: a former leader that does not yet know that it was replaced may return them.
+            // Out-of-order sequence errors are retried, too: a former leader that does not yet know that it was
+            // replaced may return them.
             self.history.note(format_args!("{first} again: {code:?} from {leader}"));
             client.forget_leaders();
             sleep(Duration::from_millis(50 + chance::below(100))).await;
@@ -193,7 +195,8 @@ impl Writer {
     }
 }
 
-/// Sends a batch and returns the leader's answer, if there is one. Since version 12 this also adds the partition to the transaction (KIP-890).
+/// Sends a batch and returns the leader's answer, if there is one. Since version 12 this also adds the partition to the
+/// transaction (KIP-890).
 pub async fn produced(
     client: &mut Client,
     leader: i32,

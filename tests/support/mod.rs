@@ -170,7 +170,8 @@ impl Broker {
     /// Processor time used so far.
     pub fn processor_time(&self) -> Duration {
         let text = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap_or_default();
-        // The fields after the process name, which may contain anything: user and system time, in hundredths of a second.
+        // The fields after the process name, which may contain anything: user and system time, in hundredths of a
+        // second.
         let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ticks: u64 = fields
             .skip(11)

@@ -22,7 +22,8 @@ use std::time::{Duration, Instant};
 
 /// Long enough that only a broker that never gets ready fails the test.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Errors after which a request is retried: the leader or coordinator is not ready, missing or on another broker, or the previous transaction is still ending.
+/// Errors after which a request is retried: the leader or coordinator is not ready, missing or on another broker, or
+/// the previous transaction is still ending.
 const AGAIN: [i16; 6] = [6, 14, 15, 16, 19, 51];
 const TRANSACTION: i8 = 1;
 

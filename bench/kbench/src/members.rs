@@ -1,9 +1,9 @@
 //! Measures rebalances: simulates group members, many per thread and each with its own connection, until all agree.
 //!
-//! The time runs from the first request of a joining member until all `members` are in the same generation or epoch, have acknowledged that to the
-//! coordinator, and hold all partitions between them. With `already=0` all members join at once. With `already=199` and `members=200` one member
-//! joins a stable group. The existing members then send a heartbeat at once, so that the heartbeat interval is not measured, and another one every
-//! `pause` ms until all agree.
+//! The time runs from the first request of a joining member until all `members` are in the same generation or epoch,
+//! have acknowledged that to the coordinator, and hold all partitions between them. With `already=0` all members join
+//! at once. With `already=199` and `members=200` one member joins a stable group. The existing members then send a
+//! heartbeat at once, so that the heartbeat interval is not measured, and another one every `pause` ms until all agree.
 
 use crate::wire::{Answer, Body, Connection, PATIENCE, is_on_its_way, retried};
 use crate::{Args, cpu, report};
@@ -56,7 +56,8 @@ impl Board {
         }
     }
 
-    /// Lets members join until the group has `members` of them, and waits until all agree. Returns the seconds that this took.
+    /// Lets members join until the group has `members` of them, and waits until all agree. Returns the seconds that
+    /// this took.
     fn run(&self, members: usize) -> f64 {
         let mut said = self.said.lock().unwrap();
         (said.expected, said.agreed, said.began) = (members, None, None);

@@ -34,8 +34,8 @@ fn commit_once(connection: &mut Connection, body: &Body) {
     });
 }
 
-/// The command `commits`: sends `n` OffsetCommits of `each` partitions for `groups` groups, each with its own connection and `depth` requests in
-/// flight. Few threads serve many connections, so the broker rarely has to wake one.
+/// The command `commits`: sends `n` OffsetCommits of `each` partitions for `groups` groups, each with its own
+/// connection and `depth` requests in flight. Few threads serve many connections, so the broker rarely has to wake one.
 pub fn commits(a: &Args) {
     let (n, groups, depth, each) = (a.int("n", 100_000), a.int("groups", 50), a.int("depth", 4), a.int("each", 2));
     let partitions = a.int("partitions", 100) as i32;
@@ -82,7 +82,8 @@ fn offset_of(group: usize) -> i64 {
     1_000_000 + group as i64
 }
 
-/// The command `loaded`: waits until the broker returns the offsets that `offsets` has committed for each group. Compares `all` partitions of one group.
+/// The command `loaded`: waits until the broker returns the offsets that `offsets` has committed for each group.
+/// Compares `all` partitions of one group.
 pub fn loaded(a: &Args) {
     let (groups, partitions) = (a.int("groups", 1000), a.int("partitions", 1000) as i32);
     let (start, mut connection) = (Instant::now(), Connection::open(a));
@@ -114,7 +115,8 @@ pub fn loaded(a: &Args) {
     report(&[("first_ms", first.unwrap_or_default().as_secs_f64() * 1e3), ("secs", start.elapsed().as_secs_f64())]);
 }
 
-/// The command `idle`: creates `n` idle groups. With the kind `offset` they have a committed offset, with `classic` or `consumer` a member.
+/// The command `idle`: creates `n` idle groups. With the kind `offset` they have a committed offset, with `classic` or
+/// `consumer` a member.
 pub fn idle(a: &Args) {
     let (n, kind, start) = (a.int("n", 10_000), a.text("kind", "offset"), Instant::now());
     let mut connection = Connection::open(a);

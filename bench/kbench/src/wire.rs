@@ -133,7 +133,8 @@ impl Connection {
         }
     }
 
-    /// Encodes a request that is sent later. Frames must be sent in the order in which they were made. Flexible requests have a header with tagged fields.
+    /// Encodes a request that is sent later. Frames must be sent in the order in which they were made. Flexible
+    /// requests have a header with tagged fields.
     pub fn frame(&mut self, key: i16, version: i16, flexible: bool, body: &Body) -> Vec<u8> {
         self.sent += 1;
         let head = Body::default().i16(key).i16(version).i32(self.sent).text("kbench");
