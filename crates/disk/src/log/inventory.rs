@@ -133,6 +133,7 @@ impl Inventory {
             self.is_unchecked = true;
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
+            && name != folder::START
             && name != "quorum-state"
             && !is_raft_snapshot(&name)
         {

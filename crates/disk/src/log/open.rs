@@ -43,8 +43,8 @@ pub struct OpenHow {
     pub replicated: bool,
     /// The least that the log contained when the last process ended; `None` if unknown.
     pub extent_at_stop: Option<Extent>,
-    /// Whether Ottla has used the log dir before. Unlike Kafka, it writes empty transaction indexes, too, and relies on
-    /// the leader epochs to hold the log start offset.
+    /// Whether Ottla has used the log dir before. Unlike Kafka, it writes empty transaction indexes, too, so a missing
+    /// one was lost.
     pub is_own: bool,
     pub now: Timestamp,
 }
@@ -190,7 +190,9 @@ impl Opening<'_> {
         (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
         self.look_for_missing_segments(&inventory, &epochs)?;
         let mut segments = self.segments(&inventory)?;
-        if !self.how.is_own && self.start_by_epochs(&segments, &epochs)?.is_some() {
+        if let Some(start) = self.start_by_epochs(&segments, &epochs)?
+            && self.read_offset(folder::START)? != Some(Some(start))
+        {
             // If Kafka loses this file, it begins a new one at the log end. That must not pass for DeleteRecords.
             self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
             (epochs, self.epochs_are_new) = (Epochs::default(), true);
@@ -258,12 +260,15 @@ impl Opening<'_> {
 
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
     fn recall_doubt(&mut self) -> io::Result<()> {
-        let Some(bytes) = read_small(&self.folder.named(folder::DOUBTFUL), 100)? else {
-            return Ok(());
-        };
-        let from = std::str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok());
-        self.doubtful = Some(from.unwrap_or(self.how.log_start));
+        let stored = self.read_offset(folder::DOUBTFUL)?;
+        self.doubtful = stored.map(|from| from.unwrap_or(self.how.log_start));
         Ok(())
+    }
+
+    /// Reads a file that holds one offset. The outer `None` means that it is missing, the inner one that it is damaged.
+    fn read_offset(&self, name: &str) -> io::Result<Option<Option<Offset>>> {
+        let bytes = read_small(&self.folder.named(name), 100)?;
+        Ok(bytes.map(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok()))
     }
 
     /// Marks the log as doubtful if whole segments have disappeared.

@@ -60,6 +60,7 @@ impl Log {
             self.cut_start(&writer, before)?;
         }
         // Flushed without the writer lock, so that reads and writes can go on.
+        replace::sync_file(&self.folder.named(folder::START))?;
         replace::sync(&self.folder.named(folder::EPOCHS))?;
         Ok(self.log_start())
     }
@@ -78,6 +79,7 @@ impl Log {
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
         if epochs.truncate_start(start) {
+            replace::replace(&self.folder.named(folder::START), start.to_string().as_bytes(), false)?;
             self.write_epochs(&epochs, false)?;
         }
         drop(epochs);

@@ -22,6 +22,8 @@ pub const METADATA: &str = "partition.metadata";
 pub const DOUBTFUL: &str = ".ottla_doubtful";
 /// An empty file that exists while open transactions must be checked, because their markers may have been lost.
 pub const UNCHECKED: &str = ".ottla_unchecked";
+/// The log start offset as this broker last set it. It proves that the first leader epoch begins there on purpose.
+pub const START: &str = ".ottla_start";
 
 /// The current path of a partition's folder.
 #[derive(Debug)]

@@ -828,11 +828,10 @@ fn leader_epochs_that_kafka_has_begun_anew_do_not_move_the_log_start() {
     broker.fill(0, 20);
     assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
     std::fs::write(broker.path("one/t-0/leader-epoch-checkpoint"), "0\n1\n2 20\n").unwrap();
+    // An earlier start has registered, but ended before it opened this log.
+    broker.dirs.begin(Uuid::ONE);
     let (broker, _) = broker.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 0);
-    broker.dirs.begin(Uuid::ONE);
-    let (broker, _) = broker.restart(true);
-    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 0, "the file was repaired");
 }
 
 #[test]
