@@ -181,7 +181,12 @@ impl Transactions {
         // The partition would refuse a marker with an epoch that is too old, and the transaction would stay open.
         let least = i32::from(owns_epoch && known.state.is_prepared());
         // The next marker must not end an earlier transaction with its own outcome.
-        let is_earlier = matches!(ended, Some(Fate::Ended { .. })) && (ahead > least || !owns_epoch);
+        let is_earlier = match ended {
+            // A marker with the producer's own epoch means a shared epoch, even if the coordinator has since aborted the
+            // next transaction by the newer protocol.
+            Some(Fate::Ended { epoch, .. }) => ahead > least || !owns_epoch || epoch == producer.epoch,
+            _ => false,
+        };
         if may_be_current && ahead >= least && !is_earlier {
             return Fate::Pending;
         }
@@ -215,13 +220,25 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::{Image, Replay, feature};
     use crate::transaction::testing::Driver;
     use crate::transaction::{Command, Reply, SHARED_EPOCH};
+    use ottla_schema::feature_level_record::FeatureLevelRecord;
+    use std::sync::Arc;
 
     const LOST: Fate = Fate::Ended {
         commit: false,
         epoch: 1,
     };
+
+    fn with_transaction_version(feature_level: i16) -> Arc<Image> {
+        let mut replay = Replay::new(Image::default());
+        let name = feature::TRANSACTION_VERSION.into();
+        replay
+            .apply(0, 1, &FeatureLevelRecord { name, feature_level }.into())
+            .unwrap();
+        replay.publish().0
+    }
 
     /// The coordinator's answers for two partitions.
     fn fates(driver: &mut Driver, producer: Producer) -> [Fate; 2] {
@@ -361,19 +378,23 @@ mod tests {
 
     #[test]
     fn a_transaction_that_times_out_after_a_start_does_not_hide_how_the_previous_one_ended() {
-        let mut driver = Driver::new();
-        let first = driver.begin("x", None).unwrap();
-        driver.add("x", first, &[0], OWN_EPOCHS);
-        let second = driver.end("x", first, true, OWN_EPOCHS).unwrap();
-        driver.settle();
-        driver.add("x", second, &[0], OWN_EPOCHS);
-        driver.world.now += 3_600_000;
-        driver.reload();
-        driver.sleep(1);
-        assert_eq!(driver.state("x"), "PrepareAbort");
-        let committed = Fate::Ended { commit: true, epoch: 1 };
-        assert_eq!(fate(&mut driver, first, 0, Some(NO_TIMESTAMP)), committed);
-        assert_eq!(fate(&mut driver, second, 0, Some(NO_TIMESTAMP)), Fate::Pending);
+        for (version, epoch) in [(OWN_EPOCHS, 1), (SHARED_EPOCH, 0)] {
+            let mut driver = Driver::new();
+            driver.world.image = with_transaction_version(OWN_EPOCHS);
+            let first = driver.begin("x", None).unwrap();
+            driver.add("x", first, &[0], version);
+            let decided = driver.world.now;
+            let second = driver.end("x", first, true, version).unwrap();
+            driver.settle();
+            driver.add("x", second, &[0], version);
+            driver.world.now += 3_600_000;
+            driver.reload();
+            driver.sleep(1);
+            assert_eq!(driver.state("x"), "PrepareAbort");
+            let committed = Fate::Ended { commit: true, epoch };
+            assert_eq!(fate(&mut driver, first, 0, Some(decided - 1)), committed, "{version}");
+            assert_eq!(fate(&mut driver, second, 0, Some(decided)), Fate::Pending, "{version}");
+        }
     }
 
     #[test]
