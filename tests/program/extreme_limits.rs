@@ -24,12 +24,8 @@ const LIMIT_WORDS: [&str; 7] = [
     "segment.ms",
 ];
 
-/// Keys that match `LIMIT_WORDS`, but whose largest value tells the cluster to wait for ever.
-const WAITS: [&str; 3] = [
-    "replica.fetch.min.bytes",
-    "replica.fetch.wait.max.ms",
-    "broker.session.timeout.ms",
-];
+/// Keys with these words are left out: lower limits, and times for which the cluster would really wait.
+const LEFT_OUT: [&str; 3] = [".min.", "replica.fetch.wait.max.ms", "broker.session.timeout.ms"];
 
 /// The smallest legal sizes of all buffers that records pass through.
 const SMALLEST_BUFFERS: [(&str, &str); 10] = [
@@ -60,7 +56,8 @@ const LONGEST_CONFIG: usize = 32_767;
 
 #[test]
 fn a_cluster_works_with_every_limit_at_its_largest_legal_value() {
-    let is_limit = |key: &&Key| LIMIT_WORDS.iter().any(|word| key.name.contains(word)) && !WAITS.contains(&key.name);
+    let has_any = |key: &Key, words: &[&str]| words.iter().any(|word| key.name.contains(word));
+    let is_limit = |key: &&Key| has_any(key, &LIMIT_WORDS) && !has_any(key, &LEFT_OUT);
     let largest: Vec<(&str, String)> = broker_keys()
         .filter(is_limit)
         .filter_map(|key| Some((key.name, largest_value(key)?.to_string())))

@@ -40,9 +40,8 @@ impl Log {
     }
 
     /// Moves the log start offset up to `before`, for DeleteRecords. When this returns, the new start is flushed to
-    /// `leader-epoch-checkpoint`, the only file of the partition that holds it. Kafka reads it from a checkpoint of the
-    /// log dir instead, which the caller must write. A negative `before` means the high watermark. Returns the new log
-    /// start offset.
+    /// the partition's folder. Kafka reads it from a checkpoint of the log dir instead, which the caller must write. A
+    /// negative `before` means the high watermark. Returns the new log start offset.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
         let high_watermark = self.high_watermark();
         let before = if before < 0 { high_watermark } else { before };
