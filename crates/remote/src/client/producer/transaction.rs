@@ -28,7 +28,11 @@ impl Producer {
     pub async fn commit(&self) -> Result<(), Failure> {
         // Every record must have its result first. A lost one spoils the transaction.
         self.flush().await;
-        self.shared.state.lock().is_ending = true;
+        {
+            // If no partition was added, the coordinator knows no transaction, and there may be no producer id either.
+            let mut state = self.shared.state.lock();
+            state.is_ending = state.queues.iter().any(|queue| queue.is_enlisted);
+        }
         loop {
             let changed = self.shared.changed.notified();
             self.shared.asked.notify_one();
@@ -88,21 +92,18 @@ fn may_pass(code: ErrorCode) -> bool {
     )
 }
 
-/// Commits with EndTxn. If no partition was added, the coordinator knows no transaction, so nothing is sent.
+/// Commits with EndTxn.
 async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity: Identity) -> Result<(), Failure> {
-    let is_there = shared.state.lock().queues.iter().any(|queue| queue.is_enlisted);
-    if is_there {
-        let request = EndTxnRequest {
-            transactional_id: id.clone(),
-            producer_id: identity.0,
-            producer_epoch: identity.1,
-            committed: true,
-        };
-        let node = coordinator(client, id).await?;
-        let answer = client.ask_leader(NEWEST_END, "endTxn", node, &request);
-        let answer: EndTxnResponse = answer.await?;
-        Failure::check(answer.error_code, None)?;
-    }
+    let request = EndTxnRequest {
+        transactional_id: id.clone(),
+        producer_id: identity.0,
+        producer_epoch: identity.1,
+        committed: true,
+    };
+    let node = coordinator(client, id).await?;
+    let answer = client.ask_leader(NEWEST_END, "endTxn", node, &request);
+    let answer: EndTxnResponse = answer.await?;
+    Failure::check(answer.error_code, None)?;
     let mut state = shared.state.lock();
     state.queues.iter_mut().for_each(|queue| queue.is_enlisted = false);
     state.is_ending = false;
@@ -150,4 +151,20 @@ async fn enlist(
     }
     state.wake_senders();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::producer::settings::Settings;
+    use ottla_base::config::Properties;
+    use std::time::Duration;
+    use tokio::time::timeout;
+
+    #[tokio::test]
+    async fn a_commit_without_records_needs_no_broker() {
+        let properties = Properties::from([("transactional.id".to_owned(), "t".to_owned())]);
+        let producer = Producer::start(Settings::new("127.0.0.1:1", &properties).unwrap(), Box::new(|_| {}));
+        assert_eq!(timeout(Duration::from_secs(10), producer.commit()).await, Ok(Ok(())));
+    }
 }
