@@ -2,6 +2,7 @@
 //! producer id, and for transactions. It also starts one sender for each broker.
 
 use crate::client::failure::Failure;
+use crate::client::producer::queue::{Batch, Identity, Queue};
 use crate::client::producer::sender::Sender;
 use crate::client::producer::transaction::coordinator;
 use crate::client::producer::{Delivery, Shared, transaction};
@@ -23,6 +24,7 @@ const TICK: Duration = Duration::from_millis(100);
 pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
     let mut senders = Tasks::new();
     let mut learned: Option<Instant> = None;
+    let mut was_refused = false;
     loop {
         let (identify, wanted) = {
             let mut state = shared.state.lock();
@@ -34,17 +36,17 @@ pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
             let old = learned.is_some_and(|at| at.elapsed() > shared.settings.metadata_max_age);
             // Missing metadata is asked for at most once per retry backoff.
             let recent = learned.is_some_and(|at| at.elapsed() < shared.settings.retry_backoff);
-            let identify = shared.settings.idempotent && state.identity.is_none() && !state.topics.is_empty();
+            // After a final error, only new records cause another request for a producer id.
+            let has_work = if was_refused { !state.is_empty() } else { !state.topics.is_empty() };
+            let identify = shared.settings.idempotent && state.identity.is_none() && has_work;
             (identify, (unknown || leaderless || state.stale || old) && !recent)
         };
         if wanted {
             learn(&shared, &mut client, &mut senders).await;
             learned = Some(Instant::now());
         }
-        if identify && let Ok(identity) = introduce(&shared, &mut client).await {
-            let mut state = shared.state.lock();
-            state.identity = Some(identity);
-            state.wake_senders();
+        if identify {
+            was_refused = note_identity(&shared, introduce(&shared, &mut client).await);
         }
         if let Some(id) = &shared.settings.transactional_id {
             transaction::advance(&shared, &mut client, id).await;
@@ -98,7 +100,7 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
 }
 
 /// Gets a producer id and epoch. With a transactional id, this also fences earlier producers with that id.
-async fn introduce(shared: &Shared, client: &mut Client) -> Result<(i64, i16), Failure> {
+async fn introduce(shared: &Shared, client: &mut Client) -> Result<Identity, Failure> {
     let settings = &shared.settings;
     let timeout = match &settings.transactional_id {
         Some(_) => settings.transaction_timeout.as_millis(),
@@ -122,23 +124,51 @@ async fn introduce(shared: &Shared, client: &mut Client) -> Result<(i64, i16), F
     Ok((told.producer_id, told.producer_epoch))
 }
 
+/// Takes the result of InitProducerId. A final error, such as a missing permission, fails the waiting batches and the
+/// transaction. Returns whether there was such an error.
+fn note_identity(shared: &Shared, result: Result<Identity, Failure>) -> bool {
+    match result {
+        Ok(identity) => {
+            let mut state = shared.state.lock();
+            state.identity = Some(identity);
+            state.wake_senders();
+            false
+        }
+        Err(failure) if transaction::may_pass(failure.code) => false,
+        Err(failure) => {
+            if shared.settings.transactional_id.is_some() {
+                shared.state.lock().spoiled = Some(failure.clone());
+            }
+            // The time lies ahead, so that it also covers a batch that was begun in this instant.
+            give_up(shared, Instant::now() + TICK, |_, _| failure.clone());
+            true
+        }
+    }
+}
+
 /// Fails batches that were not delivered in time. Returns whether there were any.
 fn give_up_expired(shared: &Shared) -> bool {
     let patience = shared.settings.delivery_patience;
     let Some(before) = Instant::now().checked_sub(patience) else {
         return false;
     };
+    give_up(shared, before, |queue, batch| {
+        let (topic, partition) = (&queue.topic, queue.partition);
+        let (count, waited) = (batch.marks.len(), patience.as_millis());
+        let message =
+            format!("Expiring {count} record(s) for {topic}-{partition}:{waited} ms has passed since batch creation");
+        Failure::new(ErrorCode::RequestTimedOut, message)
+    })
+}
+
+/// Fails the waiting batches that were begun before this time. Returns whether there were any.
+fn give_up(shared: &Shared, before: Instant, why: impl Fn(&Queue, &Batch) -> Failure) -> bool {
     let mut expired = Vec::new();
     let mut state = shared.state.lock();
     for queue in &mut state.queues {
         for batch in queue.expired(before) {
-            let (topic, partition) = (queue.topic.clone(), queue.partition);
-            let (count, waited) = (batch.marks.len(), patience.as_millis());
-            let message = format!(
-                "Expiring {count} record(s) for {topic}-{partition}:{waited} ms has passed since batch creation"
-            );
-            let failure = Failure::new(ErrorCode::RequestTimedOut, message);
-            expired.push((topic, partition, batch, failure));
+            let failure = why(queue, &batch);
+            expired.push((queue.topic.clone(), queue.partition, batch, failure));
         }
     }
     for (_, _, batch, failure) in &expired {
@@ -157,4 +187,49 @@ fn give_up_expired(shared: &Shared) -> bool {
         shared.state.lock().forget(&batch);
     }
     is_any
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::producer::settings::Settings;
+    use crate::client::producer::{Outgoing, Producer};
+    use ottla_base::config::Properties;
+    use ottla_schema::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+
+    #[tokio::test]
+    async fn only_a_final_error_of_init_producer_id_fails_records_and_the_commit() {
+        let properties = Properties::from([("transactional.id".to_owned(), "t".to_owned())]);
+        let (report, reports) = std::sync::mpsc::channel();
+        let producer = Producer::start(
+            Settings::new("127.0.0.1:1", &properties).unwrap(),
+            Box::new(move |delivery| report.send(delivery.outcome.clone()).unwrap()),
+        );
+        let shared = &producer.shared;
+        shared.state.lock().topics.entry("a".into()).or_default();
+        shared.state.lock().learn(&MetadataResponseTopic {
+            name: Some("a".into()),
+            partitions: vec![MetadataResponsePartition::default()],
+            ..Default::default()
+        });
+        let record = Outgoing {
+            topic: "a",
+            partition: None,
+            timestamp: 0,
+            key: None,
+            value: None,
+            headers: &[],
+            mark: 0,
+        };
+        producer.send(&record).await.unwrap();
+
+        let loading = Failure::new(ErrorCode::CoordinatorLoadInProgress, "loading");
+        assert!(!note_identity(shared, Err(loading)));
+        assert!(reports.try_recv().is_err());
+
+        let denied = Failure::new(ErrorCode::TransactionalIdAuthorizationFailed, "denied");
+        assert!(note_identity(shared, Err(denied.clone())));
+        assert_eq!(reports.try_recv(), Ok(Err(denied.clone())));
+        assert_eq!(producer.commit().await, Err(denied));
+    }
 }

@@ -79,7 +79,7 @@ pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactSt
 }
 
 /// Whether a request to the transaction coordinator may succeed if it is repeated.
-fn may_pass(code: ErrorCode) -> bool {
+pub(super) fn may_pass(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::ConcurrentTransactions
