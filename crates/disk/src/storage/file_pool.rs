@@ -66,11 +66,13 @@ impl FilePool {
                 queue.push_back(Arc::downgrade(&oldest));
                 continue;
             }
+            // If the lock is held, the file is being opened or used right now. It stays queued, to be closed later.
+            let Some(mut handle) = oldest.handle.try_lock() else {
+                queue.push_back(Arc::downgrade(&oldest));
+                continue;
+            };
             oldest.queued.store(false, Ordering::Relaxed);
-            // If the lock is held, the file is being opened or used right now.
-            if let Some(mut handle) = oldest.handle.try_lock() {
-                oldest.forget(&mut handle);
-            }
+            oldest.forget(&mut handle);
         }
         if queue.len() > 2 * self.limit + 64 {
             queue.retain(|weak| weak.strong_count() > 0);
@@ -192,6 +194,31 @@ mod tests {
             assert_eq!(std::fs::read(folder.path().join(index.to_string())).unwrap(), [0, 1, 2]);
         }
         drop(files);
+        assert_eq!(pool.open_files(), 0);
+    }
+
+    #[test]
+    fn a_file_that_was_busy_during_an_eviction_is_closed_by_the_next_one() {
+        let folder = TestFolder::make();
+        let pool = FilePool::new(3);
+        let file = PooledFile::new(&pool);
+        file.get_or_create(|| folder.path().join("busy")).unwrap();
+        let (locked, is_locked) = std::sync::mpsc::channel();
+        let (release, is_released) = std::sync::mpsc::channel::<()>();
+        let busy = &file;
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                busy.while_unopened(|| {
+                    locked.send(()).unwrap();
+                    is_released.recv().unwrap_err();
+                });
+            });
+            is_locked.recv().unwrap();
+            let has_closed = pool.make_room();
+            drop(release);
+            assert!(!has_closed);
+        });
+        assert!(pool.make_room());
         assert_eq!(pool.open_files(), 0);
     }
 }
