@@ -100,8 +100,17 @@ impl Log {
         Ok((Log::begin(place, folder, beginning), report))
     }
 
+    /// Lists the producer snapshots. Unlike `Inventory::take` it changes nothing, because in an open log the
+    /// `.deleted`, `.cleaned` and `.swap` files are still in use.
     pub(crate) fn snapshots(&self) -> io::Result<BTreeMap<Offset, PathBuf>> {
-        Ok(Inventory::take(&self.folder)?.snapshots)
+        let mut snapshots = BTreeMap::new();
+        for entry in std::fs::read_dir(self.folder.path())? {
+            let entry = entry?;
+            if let Some((offset, folder::SNAPSHOT)) = entry.file_name().to_str().and_then(folder::parse_file_name) {
+                snapshots.insert(offset, entry.path());
+            }
+        }
+        Ok(snapshots)
     }
 
     /// Rebuilds the state of the producers as it was at `end`, after a truncation.

@@ -124,3 +124,16 @@ fn a_flush_is_not_disturbed_by_files_that_are_removed_meanwhile() {
     std::fs::remove_file(world.path("00000000000000000020.log")).unwrap();
     assert!(world.log.flush_segments(&segments, (20, 21), false).is_err());
 }
+
+#[test]
+fn a_truncation_leaves_the_files_of_deletions_and_compactions_alone() {
+    let world = World::new();
+    world.fill(5);
+    let paths = ["deleted", "cleaned", "swap"].map(|suffix| world.path(&format!("{:020}.log.{suffix}", 0)));
+    for path in &paths {
+        std::fs::write(path, b"").unwrap();
+    }
+    world.log.truncate_to(3, world.now).unwrap();
+    assert_eq!(world.log.end_offset(), 3);
+    assert!(paths.iter().all(|path| path.exists()), "{:?}", world.names());
+}
