@@ -11,7 +11,7 @@ use ottla_base::json::Json;
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
 use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{TopicPartition, by_topic};
+use ottla_remote::client::partitions::{Leaders, TopicPartition, by_topic};
 use ottla_remote::client::{BACKOFF, Client};
 use ottla_schema::Message;
 use ottla_schema::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -107,17 +107,14 @@ async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
     let topics: BTreeSet<&str> = wanted.keys().map(|partition| partition.topic.as_str()).collect();
     let mut outcomes = Outcomes::new();
     let mut by_leader: BTreeMap<NodeId, Vec<(&TopicPartition, i64)>> = BTreeMap::new();
-    let mut leaders = BTreeMap::new();
     for topic in topics {
         // Ask for each topic separately, because a missing topic makes the whole request fail.
-        leaders.extend(client.leaders(&BTreeSet::from([topic])).await.unwrap_or_default());
-    }
-    for (partition, offset) in wanted {
-        let missing = |code: ErrorCode| Failure::check(code.code(), None).map(|()| 0);
-        match leaders.get(partition) {
-            Some(Some(leader)) => by_leader.entry(*leader).or_default().push((partition, *offset)),
-            Some(None) => outcomes.push((partition.clone(), missing(ErrorCode::LeaderNotAvailable))),
-            None => outcomes.push((partition.clone(), missing(ErrorCode::UnknownTopicOrPartition))),
+        let leaders = client.leaders(&BTreeSet::from([topic])).await;
+        for (partition, offset) in wanted.iter().filter(|(partition, _)| partition.topic == topic) {
+            match leader_of(partition, &leaders) {
+                Ok(leader) => by_leader.entry(leader).or_default().push((partition, *offset)),
+                Err(failure) => outcomes.push((partition.clone(), Err(failure))),
+            }
         }
     }
     for (leader, partitions) in by_leader {
@@ -132,6 +129,16 @@ async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
         }
     }
     outcomes
+}
+
+/// The leader of a partition, from the lookup of its topic. If the lookup has failed, that is the partition's error.
+fn leader_of(partition: &TopicPartition, leaders: &Result<Leaders, Failure>) -> Result<NodeId, Failure> {
+    let code = match leaders.as_ref().map_err(Failure::clone)?.get(partition) {
+        Some(Some(leader)) => return Ok(*leader),
+        Some(None) => ErrorCode::LeaderNotAvailable,
+        None => ErrorCode::UnknownTopicOrPartition,
+    };
+    Err(Failure::new(code, code.text()))
 }
 
 fn request(partitions: Vec<(&TopicPartition, i64)>) -> DeleteRecordsRequest {
@@ -162,4 +169,24 @@ fn answered(answer: DeleteRecordsResponse) -> Outcomes {
         })
     });
     partitions.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_leader_lookup_keeps_its_error() {
+        let partition = TopicPartition::new("t", 0);
+        let known = |leader| Ok(Leaders::from([(partition.clone(), leader)]));
+        let denied = ErrorCode::TopicAuthorizationFailed;
+        for (leaders, expected) in [
+            (known(Some(1)), Ok(1)),
+            (known(None), Err(ErrorCode::LeaderNotAvailable)),
+            (Ok(Leaders::new()), Err(ErrorCode::UnknownTopicOrPartition)),
+            (Err(Failure::new(denied, "denied")), Err(denied)),
+        ] {
+            assert_eq!(leader_of(&partition, &leaders).map_err(|failure| failure.code), expected);
+        }
+    }
 }
