@@ -8,7 +8,7 @@
 use crate::cli::image::rpk::layout;
 use crate::cli::image::rpk::layout::{Digits, Encoding, Field, Number, Piece};
 use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use std::io::{BufRead, Read};
 
 /// Number of digits in the largest 64-bit number.
@@ -184,7 +184,8 @@ fn joined<'a>(bytes: impl Iterator<Item = &'a u8>) -> usize {
 fn decoded(bytes: Vec<u8>, encoding: Encoding) -> Result<Vec<u8>, String> {
     let decoded = match encoding {
         Encoding::Raw => Some(bytes),
-        Encoding::Base64 | Encoding::Base64Unpadded => BASE64_STANDARD.decode(bytes).ok(),
+        Encoding::Base64 => BASE64_STANDARD.decode(bytes).ok(),
+        Encoding::Base64Unpadded => BASE64_STANDARD_NO_PAD.decode(bytes).ok(),
         Encoding::Hex => bytes.chunks(2).map(layout::from_hex).collect(),
     };
     decoded.ok_or_else(|| "a field is not encoded as the format says".to_owned())
@@ -223,6 +224,7 @@ mod tests {
             ("%V %v\\n", b"3 a\nb\n", &[["-", "-", "a\nb"]]),
             ("%K{big16} foo %k", b"\x00\x01 foo a", &[["-", "a", "-"]]),
             ("%k{hex} %v{base64}\\n", b"61 Yg==\n", &[["-", "a", "b"]]),
+            ("%v{base64raw}\\n", b"Yg\n", &[["-", "-", "b"]]),
             ("%v", b"all\nof it", &[["-", "-", "all\nof it"]]),
         ] {
             let expected = records.iter().map(|texts| record(*texts)).collect();
