@@ -230,7 +230,9 @@ fn escaped(letters: &mut std::str::Chars<'_>) -> Option<char> {
 }
 
 fn code_unit(letters: &mut std::str::Chars<'_>) -> Option<u16> {
-    let digits = letters.as_str().get(..4)?;
+    // `from_str_radix` alone would also accept a sign.
+    let is_hex = |digits: &&str| digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let digits = letters.as_str().get(..4).filter(is_hex)?;
     *letters = letters.as_str().get(4..)?.chars();
     u16::from_str_radix(digits, 16).ok()
 }
@@ -308,6 +310,7 @@ mod tests {
             "-",
             "{a:1}",
             "\"\\u12\"",
+            "\"\\u+041\"",
         ] {
             assert_eq!(Json::parse(text), None, "{text}");
         }

@@ -24,7 +24,8 @@ fn decode(text: &str, plus: u8) -> Decoded {
     while let [first, after @ ..] = rest {
         let digits = after.split_at_checked(2).filter(|_| *first == b'%');
         let escaped = digits.and_then(|(digits, after)| {
-            let digits = std::str::from_utf8(digits).ok()?;
+            // `from_str_radix` alone would also accept a sign.
+            let digits = std::str::from_utf8(digits).ok().filter(|_| digits.iter().all(u8::is_ascii_hexdigit))?;
             Some((u8::from_str_radix(digits, 16).ok()?, after))
         });
         is_well_formed &= *first != b'%' || escaped.is_some();
@@ -55,6 +56,7 @@ mod tests {
             ("a%40b+c%C3%BC", Some("a@b+c\u{fc}")),
             ("%4", None),
             ("%zz", None),
+            ("%+1", None),
             ("%\u{fc}", None),
             ("%ff", None),
         ] {
