@@ -24,14 +24,15 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Logs settings that make the tokens less secure.
+    /// Warns if the expected audience or issuer is not set, and says what follows from that.
     pub fn warn(&self, listener: &str) {
-        let keys = [
-            ("sasl.oauthbearer.expected.audience", self.expected.audiences.is_empty()),
-            ("sasl.oauthbearer.expected.issuer", self.expected.issuer.is_none()),
-        ];
-        for (key, _) in keys.iter().filter(|(_, is_missing)| *is_missing) {
-            warn!("the listener {listener} takes tokens that were meant for others: {key} is not set");
+        if self.expected.audiences.is_empty() {
+            let key = "sasl.oauthbearer.expected.audience";
+            warn!("the listener {listener} accepts only tokens that name no audience: {key} is not set");
+        }
+        if self.expected.issuer.is_none() {
+            let key = "sasl.oauthbearer.expected.issuer";
+            warn!("the listener {listener} does not check the issuer of tokens: {key} is not set");
         }
     }
 }
