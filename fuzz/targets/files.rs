@@ -35,10 +35,10 @@ fn with_file(name: &str, data: &[u8], look: impl FnOnce(&Path)) {
 /// The small files, whichever it was meant to be.
 pub fn small_files(data: &[u8]) {
     with_file("checkpoint", data, |path| {
-        if let Ok(checkpoint::Read::Offsets(offsets)) = checkpoint::read(path) {
+        if let Ok(checkpoint::CheckpointContent::Offsets(offsets)) = checkpoint::read(path) {
             checkpoint::write(path, &offsets).expect("written");
             let again = checkpoint::read(path).expect("readable");
-            assert_eq!(again, checkpoint::Read::Offsets(offsets));
+            assert_eq!(again, checkpoint::CheckpointContent::Offsets(offsets));
         }
     });
     with_file("partition.metadata", data, |path| {

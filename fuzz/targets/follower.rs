@@ -5,7 +5,9 @@ use ottla_base::config::voters::Address;
 use ottla_base::record::batches;
 use ottla_base::types::{LeaderEpoch, Offset, Uuid};
 use ottla_decisions::raft::entries::data_batch;
-use ottla_decisions::raft::follow::{Answer, Effect, Follower, LocalLog, LogEnd, Question, Rules, Step};
+use ottla_decisions::raft::follow::{
+    Answer, Effect, LocalLog, LogEnd, ObserverSettings, Question, QuorumObserver, Step,
+};
 use ottla_decisions::raft::questions::Asker;
 use ottla_schema::fetch_response::{
     EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
@@ -53,7 +55,7 @@ struct Hands {
 
 pub fn follow(data: &[u8]) {
     let at = |port| Address { host: "h".into(), port };
-    let rules = Rules {
+    let rules = ObserverSettings {
         asker: Asker {
             node_id: 7,
             cluster_id: "cluster".into(),
@@ -67,7 +69,7 @@ pub fn follow(data: &[u8]) {
         fetch_timeout_ms: 2_000,
         retry_backoff_ms: 20,
     };
-    let mut follower = Follower::new(rules, 0, 0);
+    let mut follower = QuorumObserver::new(rules, 0, 0);
     let mut hands = Hands::default();
     let mut now = 0;
     for step in data.chunks_exact(STEP) {
@@ -107,7 +109,7 @@ pub fn follow(data: &[u8]) {
 }
 
 impl Hands {
-    fn carry_out(&mut self, effect: Effect, follower: &mut Follower) {
+    fn carry_out(&mut self, effect: Effect, follower: &mut QuorumObserver) {
         match effect {
             Effect::Leader { epoch, .. } => {
                 assert!(epoch >= self.epoch, "epochs never go back");

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use ottla_base::identity::jwt;
 use ottla_base::identity::jwt::{Expected, Keys};
-use ottla_base::tls::{ClientAuth, Rules, Secured, Settings, Store};
+use ottla_base::tls::{ClientAuth, Rules, Secured, Store, TlsSettings};
 use ottla_decisions::auth::sasl::{Client, Mechanism, Proven, Server, Step, Token, Users};
 use ottla_decisions::auth::{jaas, scram};
 use ottla_decisions::metadata::ScramCredential;
@@ -136,7 +136,7 @@ pub fn texts(data: &[u8]) {
         location: None,
         password: None,
     };
-    let _ = Secured::new(Settings {
+    let _ = Secured::new(TlsSettings {
         keystore: nowhere(),
         key: Some(text.to_string()),
         chain: Some(text.to_string()),

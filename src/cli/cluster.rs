@@ -2,7 +2,7 @@
 //!
 //! This file only reads the options. The cluster itself is run by `local_cluster`.
 
-use crate::local_cluster::{MOST_BROKERS, Wishes};
+use crate::local_cluster::{ClusterOptions, MOST_BROKERS};
 use clap::{Arg, ArgMatches, Command};
 use std::path::PathBuf;
 
@@ -46,9 +46,9 @@ pub fn command() -> Command {
 }
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.
-pub fn wishes(matches: &ArgMatches) -> Result<Wishes, String> {
+pub fn wishes(matches: &ArgMatches) -> Result<ClusterOptions, String> {
     let number = |name| matches.get_one(name).copied().unwrap_or_default();
-    Ok(Wishes {
+    Ok(ClusterOptions {
         brokers: number("brokers"),
         port: number("port"),
         folder: matches.get_one::<PathBuf>("dir").cloned().unwrap_or_default(),

@@ -15,7 +15,7 @@ mod start;
 mod storage;
 
 pub use crate::cli::start::StartOptions;
-use crate::local_cluster::Wishes;
+use crate::local_cluster::ClusterOptions;
 use crate::tools;
 use crate::tools::{TOOLS, Tool};
 use clap::Command;
@@ -29,7 +29,7 @@ pub enum Action {
     /// Run a node with this configuration, which has been checked.
     Start(Box<StartOptions>),
     /// Run several nodes as separate processes (`ottla cluster`).
-    Cluster(Wishes),
+    Cluster(ClusterOptions),
     /// Nothing is left to do: the command has run, or the arguments were wrong. Contains the exit code.
     Done(ExitCode),
 }

@@ -3,18 +3,18 @@
 //! A value like `${file:/etc/secrets.properties:password}` names a provider, a path and a key (KIP-421). `config`
 //! replaces such references, but does no I/O; the providers here read the values for it.
 
-use ottla_base::config::providers::{Kind, Provider};
+use ottla_base::config::providers::{Provider, ProviderKind};
 use ottla_base::config::{Properties, properties};
 use ottla_base::system::complain;
 use regex::Regex;
 use std::path::{Component, Path, PathBuf};
 
 /// Creates a provider. `parameters` are its own settings, such as `allowed.paths`.
-pub fn open(kind: Kind, parameters: &Properties) -> Result<Box<dyn Provider>, String> {
+pub fn open(kind: ProviderKind, parameters: &Properties) -> Result<Box<dyn Provider>, String> {
     Ok(match kind {
-        Kind::File => Box::new(Files(Allowed::by(parameters)?)),
-        Kind::Directory => Box::new(Directories(Allowed::by(parameters)?)),
-        Kind::Environment => Box::new(Environment::by(parameters)?),
+        ProviderKind::File => Box::new(Files(Allowed::by(parameters)?)),
+        ProviderKind::Directory => Box::new(Directories(Allowed::by(parameters)?)),
+        ProviderKind::Environment => Box::new(Environment::by(parameters)?),
     })
 }
 

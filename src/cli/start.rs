@@ -92,7 +92,7 @@ pub struct StartOptions {
 
 /// Returns the checked options for starting a broker. The error is one line for the user.
 pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
-    let (mut given, scratch) = given(matches)?;
+    let (mut given, scratch) = unchecked_properties(matches)?;
     jaas_file::add_to(&mut given)?;
     Ok(StartOptions {
         config: checked(&given)?,
@@ -103,7 +103,7 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
 
 /// Returns the configuration from the file and the command line, not yet checked, and the temporary folder if the data
 /// is kept in memory. With `--until-input-ends`, this also begins to watch standard input.
-pub fn given(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), String> {
+pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), String> {
     let file = matches
         .get_one::<std::path::PathBuf>("config")
         .or_else(|| matches.get_one("file"));

@@ -4,17 +4,17 @@
 //! This module does not read files or variables itself. `cli/image/` does that, for the scripts in `image/tree/`.
 //!
 //! Each family of images has a file: `apache.rs`, `confluent.rs`, `bitnami.rs` and `redpanda.rs`. Begin with
-//! `variables.rs`, which has the rules that the first two share. `era.rs` converts configurations that were written for
-//! ZooKeeper.
+//! `variables.rs`, which has the rules that the first two share. `zookeeper_config.rs` converts configurations that
+//! were written for ZooKeeper.
 
 pub mod apache;
 pub mod bitnami;
 pub mod confluent;
-pub mod era;
 pub mod jaas;
 pub mod logging;
 pub mod redpanda;
 mod variables;
+pub mod zookeeper_config;
 
 pub use variables::everywhere;
 

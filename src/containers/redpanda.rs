@@ -11,7 +11,7 @@ use crate::containers::redpanda::security::Security;
 use ottla_base::config::Properties;
 
 pub use certificates::{of_administration, read_files};
-pub use connection::{Keys, Way, to_administration, to_brokers};
+pub use connection::{ConnectionSettings, Keys, to_administration, to_brokers};
 pub use security::{first_user, own_login};
 
 /// The log dir: the folder in which Redpanda keeps its data.

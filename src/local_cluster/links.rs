@@ -67,7 +67,7 @@ impl Links {
         let socket = system::bind((Ipv4Addr::LOCALHOST, 0).into(), options)?;
         let port = socket.local_addr()?.port();
         let place = Arc::new(watch::Sender::new(NodeAddress::Nowhere));
-        let way = Way {
+        let way = Route {
             to: node,
             place: place.subscribe(),
             isolated: self.isolated.subscribe(),
@@ -92,7 +92,7 @@ impl Links {
 }
 
 /// Accepts the connections to one proxy, and forwards each in a task of its own.
-async fn serve(socket: TcpListener, way: Way) {
+async fn serve(socket: TcpListener, way: Route) {
     loop {
         match socket.accept().await {
             // Ignore the result of `carry`: either side may close the connection at any time.
@@ -104,13 +104,13 @@ async fn serve(socket: TcpListener, way: Way) {
 
 /// The route to a node: its current address, and the isolated nodes.
 #[derive(Clone)]
-struct Way {
+struct Route {
     to: NodeId,
     place: watch::Receiver<NodeAddress>,
     isolated: watch::Receiver<BTreeSet<NodeId>>,
 }
 
-impl Way {
+impl Route {
     /// Waits until neither the calling node nor this one is isolated, but at most for `LONGEST_CUT`.
     async fn open(&mut self, from: Option<NodeId>) -> io::Result<()> {
         let ends = [from, Some(self.to)];
@@ -133,7 +133,7 @@ impl Way {
 }
 
 /// Forwards one connection in both directions, until either side closes it. `near` is the caller's side.
-async fn carry(mut near: TcpStream, mut way: Way) -> io::Result<()> {
+async fn carry(mut near: TcpStream, mut way: Route) -> io::Result<()> {
     let greeting = read_greeting(&mut near).await?;
     let from = node_of(&greeting);
     way.open(from).await?;
@@ -151,7 +151,7 @@ async fn carry(mut near: TcpStream, mut way: Way) -> io::Result<()> {
 async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    mut way: Way,
+    mut way: Route,
     caller: Option<NodeId>,
 ) -> io::Result<()> {
     let mut piece = vec![0; PIECE];

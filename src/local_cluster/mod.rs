@@ -38,7 +38,7 @@ const PATIENCE_WITH_ONE: Duration = Duration::from_secs(10);
 
 /// Options of the command line.
 #[derive(Clone, Debug)]
-pub struct Wishes {
+pub struct ClusterOptions {
     pub brokers: u16,
     /// Port of the first broker; the next brokers use the ports after it. With 0, the operating system chooses all
     /// ports.
@@ -50,7 +50,7 @@ pub struct Wishes {
 }
 
 /// Runs a cluster until it is told to stop.
-pub fn run(wishes: Wishes) -> Result<(), String> {
+pub fn run(wishes: ClusterOptions) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
     let ended = runtime.block_on(async {
@@ -102,7 +102,7 @@ fn common(brokers: u16, controller_port: u16) -> Properties {
 
 impl Cluster {
     /// Sets up the nodes, and formats log dirs that are not formatted yet.
-    async fn prepare(wishes: Wishes) -> Result<Cluster, String> {
+    async fn prepare(wishes: ClusterOptions) -> Result<Cluster, String> {
         let links = Links::default();
         let door = |id| {
             links

@@ -1,6 +1,6 @@
 //! `kafka-cluster`: prints a cluster's id and endpoints, and unregisters brokers.
 
-use crate::tools::commands::{Arguments, Wrong};
+use crate::tools::commands::{Arguments, NotRun};
 use crate::tools::ended::Ended;
 use crate::tools::{Entrance, connect, say, thrown};
 use ottla_base::error_code::ErrorCode;
@@ -16,7 +16,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let help = include_str!("help/cluster.txt");
     let arguments = Arguments::parse(help, &arguments, &[("--id", "Integer")]).map_err(|wrong| match wrong {
         // Kafka's tool prints the help to standard output, but exits with an error code.
-        Wrong::Help(help) => Ended::failed_openly(help.trim_end()),
+        NotRun::Help(help) => Ended::failed_openly(help.trim_end()),
         wrong => wrong.into(),
     })?;
     let config = match (arguments.text("--config"), arguments.text("--command-config")) {

@@ -26,7 +26,7 @@ pub struct Arguments {
 
 /// Why the tool does not run.
 #[derive(Debug)]
-pub enum Wrong {
+pub enum NotRun {
     /// The user asked for help.
     Help(&'static str),
     /// The user asked for the version.
@@ -49,14 +49,14 @@ pub struct Mistake {
 /// The options of the tool itself or of one of its commands.
 struct Parser {
     help: &'static str,
-    options: Vec<Declared>,
+    options: Vec<OptionDeclaration>,
     /// Groups of options that exclude each other, and whether one option of the group is required.
     alternatives: Vec<(Vec<&'static str>, bool)>,
     commands: Vec<&'static str>,
 }
 
 /// An option, as the help text declares it.
-struct Declared {
+struct OptionDeclaration {
     /// All names of the option, with their dashes. Its values are stored under the first one.
     names: Vec<&'static str>,
     /// Whether the option takes a value.
@@ -72,12 +72,12 @@ impl Arguments {
     /// Parses the command line of a tool with commands: its own options, the command, then the command's options.
     /// `numbers` lists the options with numeric values, each with its Java type, which decides the allowed range and
     /// appears in the error message.
-    pub fn parse(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, Wrong> {
+    pub fn parse(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, NotRun> {
         let mut helps = helps(help);
         let main = Parser::new(helps.next().unwrap_or_default(), None);
         let tool = tool_of(help);
         let mut reading = Reading::new(tool, numbers, arguments);
-        let mistake = |message| Wrong::Mistake(main.mistake(tool, message));
+        let mistake = |message| NotRun::Mistake(main.mistake(tool, message));
         let Some(word) = reading.options_of(&main)? else {
             return Err(mistake("too few arguments".to_owned()));
         };
@@ -111,19 +111,19 @@ impl Arguments {
     pub fn parse_alone(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, Ended> {
         Arguments::of_options(help, arguments, numbers).map_err(|wrong| match wrong {
             // Kafka's tools without commands print the help to standard output, but exit with an error code.
-            Wrong::Help(help) => Ended::failed_openly(help.trim_end()),
+            NotRun::Help(help) => Ended::failed_openly(help.trim_end()),
             wrong => wrong.into(),
         })
     }
 
-    fn of_options(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, Wrong> {
+    fn of_options(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, NotRun> {
         Reading::new(tool_of(help), numbers, arguments).finish(&Parser::new(help, None), "")
     }
 
     /// Returns the error for a mistake that the tool finds after parsing.
     pub fn refuse(help: &'static str, message: impl Into<String>) -> Ended {
         let mistake = Parser::new(help, None).mistake(tool_of(help), message.into());
-        Wrong::Mistake(mistake).into()
+        NotRun::Mistake(mistake).into()
     }
 
     pub fn has(&self, name: &str) -> bool {
@@ -183,14 +183,14 @@ impl<'a> Reading<'a> {
     }
 
     /// Reads the options that come last: those of the command, or of a tool without commands. No other word may follow.
-    fn finish(mut self, parser: &Parser, command: &'static str) -> Result<Arguments, Wrong> {
+    fn finish(mut self, parser: &Parser, command: &'static str) -> Result<Arguments, NotRun> {
         if let Some(word) = self.options_of(parser)? {
             let rest: Vec<&str> = std::iter::once(word).chain(self.rest).map(String::as_str).collect();
             let message = format!("unrecognized arguments: '{}'", rest.join(" "));
-            return Err(Wrong::Mistake(parser.mistake(self.tool, message)));
+            return Err(NotRun::Mistake(parser.mistake(self.tool, message)));
         }
         match self.late {
-            Some(late) => Err(Wrong::Mistake(late)),
+            Some(late) => Err(NotRun::Mistake(late)),
             None => Ok(Arguments {
                 command,
                 given: self.given,
@@ -199,7 +199,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Reads up to the first word that is not an option, and returns that word.
-    fn options_of(&mut self, parser: &Parser) -> Result<Option<&'a String>, Wrong> {
+    fn options_of(&mut self, parser: &Parser) -> Result<Option<&'a String>, NotRun> {
         let from = self.given.len();
         let word = loop {
             match self.rest.next() {
@@ -217,8 +217,8 @@ impl<'a> Reading<'a> {
 
     /// Reads one option with its values. `from` is the index in `given` at which the options of this parser begin; only
     /// those can exclude each other.
-    fn option(&mut self, parser: &Parser, word: &'a str, from: usize) -> Result<(), Wrong> {
-        let mistake = |message| Wrong::Mistake(parser.mistake(self.tool, message));
+    fn option(&mut self, parser: &Parser, word: &'a str, from: usize) -> Result<(), NotRun> {
+        let mistake = |message| NotRun::Mistake(parser.mistake(self.tool, message));
         let (name, mut value) = match word.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (word, None),
@@ -236,8 +236,8 @@ impl<'a> Reading<'a> {
         let wrong = |message: String| mistake(format!("argument {}: {message}", option.names.join("/")));
         let name = option.names[0];
         match name {
-            "-h" => return Err(Wrong::Help(parser.help)),
-            "-v" => return Err(Wrong::Version),
+            "-h" => return Err(NotRun::Help(parser.help)),
+            "-v" => return Err(NotRun::Version),
             _ => {}
         }
         // Refuse the option if an alternative to it was given before.
@@ -313,7 +313,7 @@ impl Parser {
             // The description of an option follows after two blanks, or on the next line.
             let title = line.trim_start().split("  ").next().unwrap_or_default();
             let names: Vec<&str> = title.split(", ").filter_map(|name| name.split(' ').next()).collect();
-            Declared {
+            OptionDeclaration {
                 valued: title.split(", ").any(|name| name.contains(' ')),
                 many: title.ends_with(" ...]"),
                 required: is_required(own, names[0]),
@@ -323,7 +323,7 @@ impl Parser {
                 names,
             }
         });
-        let options: Vec<Declared> = options.collect();
+        let options: Vec<OptionDeclaration> = options.collect();
         // Commands are indented by exactly four blanks.
         let commands = help
             .lines()
@@ -349,11 +349,11 @@ impl Parser {
     }
 
     /// Returns the mistake for a word that is no command, with all commands and the most similar ones.
-    fn unknown_command(&self, tool: &'static str, word: &str) -> Wrong {
+    fn unknown_command(&self, tool: &'static str, word: &str) -> NotRun {
         let choices: Vec<String> = self.commands.iter().map(|command| format!("'{command}'")).collect();
         let message = format!("invalid choice: '{word}' (choose from {})", choices.join(", "));
         let pairs = self.commands.iter().map(|command| (*command, *command)).collect();
-        Wrong::Mistake(Mistake {
+        NotRun::Mistake(Mistake {
             similar: similar::to(word, pairs),
             ..self.mistake(tool, message)
         })
@@ -361,12 +361,12 @@ impl Parser {
 
     /// Returns the mistake for an unknown option. Names are compared without their dashes, and single letters neither
     /// get nor are suggestions.
-    fn unknown_option(&self, tool: &'static str, word: &str) -> Wrong {
+    fn unknown_option(&self, tool: &'static str, word: &str) -> NotRun {
         let names = self.options.iter().flat_map(|option| option.names.iter().copied());
         let bodies = names.map(|name| (name, name.trim_start_matches('-')));
         let bodies: Vec<(&str, &str)> = bodies.filter(|(_, body)| body.len() > 1).collect();
         let body = word.trim_start_matches('-');
-        Wrong::Mistake(Mistake {
+        NotRun::Mistake(Mistake {
             similar: if body.len() > 1 {
                 similar::to(body, bodies)
             } else {
@@ -377,7 +377,7 @@ impl Parser {
     }
 
     /// Finds an option by any of its names, or by the beginning of one. Fails if several names begin like that.
-    fn find(&self, name: &str) -> Result<Option<&Declared>, String> {
+    fn find(&self, name: &str) -> Result<Option<&OptionDeclaration>, String> {
         if let Some(exact) = self.options.iter().find(|option| option.names.contains(&name)) {
             return Ok(Some(exact));
         }
@@ -385,7 +385,7 @@ impl Parser {
             .options
             .iter()
             .flat_map(|option| option.names.iter().map(move |name| (*name, option)));
-        let mut meant: Vec<(&str, &Declared)> = all.filter(|(known, _)| known.starts_with(name)).collect();
+        let mut meant: Vec<(&str, &OptionDeclaration)> = all.filter(|(known, _)| known.starts_with(name)).collect();
         meant.sort_by_key(|(name, _)| *name);
         match meant[..] {
             [] => Ok(None),
@@ -452,7 +452,7 @@ fn alternatives(usage: &str) -> Vec<(Vec<String>, bool)> {
 }
 
 /// Returns the first name of each option in a group. The usage text contains only the longest name.
-fn firsts(options: &[Declared], names: &[String]) -> Vec<&'static str> {
+fn firsts(options: &[OptionDeclaration], names: &[String]) -> Vec<&'static str> {
     let named = options.iter().filter(|option| {
         option
             .names
@@ -488,12 +488,12 @@ impl Mistake {
     }
 }
 
-impl From<Wrong> for Ended {
-    fn from(wrong: Wrong) -> Ended {
+impl From<NotRun> for Ended {
+    fn from(wrong: NotRun) -> Ended {
         match wrong {
-            Wrong::Help(help) => Ended::told(help.trim_end()),
-            Wrong::Version => Ended::version(),
-            Wrong::Mistake(mistake) => Ended::failed(mistake.text()),
+            NotRun::Help(help) => Ended::told(help.trim_end()),
+            NotRun::Version => Ended::version(),
+            NotRun::Mistake(mistake) => Ended::failed(mistake.text()),
         }
     }
 }
@@ -502,7 +502,7 @@ impl From<Wrong> for Ended {
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Arguments, Wrong> {
+    fn parse(line: &str) -> Result<Arguments, NotRun> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         Arguments::parse(include_str!("help/cluster.txt"), &words, &[("--id", "Integer")])
     }
@@ -536,7 +536,7 @@ mod tests {
                 "unrecognized arguments: 'more words'",
             ),
         ] {
-            let Err(Wrong::Mistake(mistake)) = parse(line) else {
+            let Err(NotRun::Mistake(mistake)) = parse(line) else {
                 panic!("{line}");
             };
             assert_eq!(mistake.message, expected, "{line}");

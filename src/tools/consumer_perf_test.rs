@@ -11,8 +11,8 @@ use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_base::types::Timestamp;
 use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::Settings;
-use ottla_remote::client::consumer::{Change, Consumer};
+use ottla_remote::client::consumer::settings::ConsumerSettings;
+use ottla_remote::client::consumer::{AssignmentChange, Consumer};
 use ottla_remote::client::failure::Failure;
 use regex::Regex;
 use std::time::Duration;
@@ -70,7 +70,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 
 /// Builds the consumer's settings. The group id, `auto.offset.reset` and the fetch size always come from the options or
 /// their defaults, even if a property sets them.
-fn settings(options: &Options) -> Result<Settings, Ended> {
+fn settings(options: &Options) -> Result<ConsumerSettings, Ended> {
     let file = if options.has("consumer.config") {
         "consumer.config"
     } else {
@@ -99,7 +99,7 @@ fn settings(options: &Options) -> Result<Settings, Ended> {
     let client_id = given.entry("client.id".to_owned());
     client_id.or_insert_with(|| "perf-consumer-client".to_owned());
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
-    Settings::new(servers, &given).map_err(Ended::failed)
+    ConsumerSettings::new(servers, &given).map_err(Ended::failed)
 }
 
 /// Number of records and bytes that were read.
@@ -193,8 +193,8 @@ impl<'o> Test<'o> {
         let seen = consumer.poll(Instant::now() + POLL, &mut count).await?;
         for (time, change) in consumer.changes.drain(..) {
             match change {
-                Change::Revoked(_) => self.without = time,
-                Change::Assigned(_) => {
+                AssignmentChange::Revoked(_) => self.without = time,
+                AssignmentChange::Assigned(_) => {
                     self.joining += time - self.without;
                     self.joining_lately += time - self.without;
                 }

@@ -14,7 +14,7 @@ use ottla_schema::wire::{DecodeError, Reader};
 use std::ops::RangeInclusive;
 
 /// The declaration of a message.
-pub struct Declared {
+pub struct MessageDeclaration {
     pub name: &'static str,
     versions: RangeInclusive<i16>,
     /// The versions with compact lengths and tagged fields (KIP-482).
@@ -54,10 +54,13 @@ fn versions(text: &str) -> RangeInclusive<i16> {
     }
 }
 
-impl Declared {
+impl MessageDeclaration {
     /// Finds the first message whose name and key pass the test. `declarations` is the text of a file of declarations,
     /// in which empty lines separate the messages. The key is the record type, if the message has one.
-    pub fn find(declarations: &'static str, is_wanted: impl Fn(&str, Option<i16>) -> bool) -> Option<Declared> {
+    pub fn find(
+        declarations: &'static str,
+        is_wanted: impl Fn(&str, Option<i16>) -> bool,
+    ) -> Option<MessageDeclaration> {
         for block in declarations.split("\n\n") {
             let mut rows = block.trim_matches('\n').lines();
             let head: Vec<&str> = rows.next()?.split(' ').collect();
@@ -67,7 +70,7 @@ impl Declared {
             };
             let name = head.get(1).copied().unwrap_or_default();
             if is_wanted(name, value("key").and_then(|key| key.parse().ok())) {
-                return Some(Declared {
+                return Some(MessageDeclaration {
                     name,
                     versions: versions(value("versions")?),
                     flexible: versions(value("flexible")?),
@@ -261,7 +264,8 @@ mod tests {
     #[test]
     fn a_record_is_shown_as_json_according_to_its_schema() {
         let declarations = declarations::OFFSETS;
-        let declared = Declared::find(declarations, |name, _| name == "ConsumerGroupMemberMetadataValue").unwrap();
+        let declared =
+            MessageDeclaration::find(declarations, |name, _| name == "ConsumerGroupMemberMetadataValue").unwrap();
         let mut value = ConsumerGroupMemberMetadataValue {
             instance_id: None,
             subscribed_topic_names: vec!["a\"b".into()],

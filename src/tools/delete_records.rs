@@ -186,7 +186,10 @@ mod tests {
             (Ok(Leaders::new()), Err(ErrorCode::UnknownTopicOrPartition)),
             (Err(Failure::new(denied, "denied")), Err(denied)),
         ] {
-            assert_eq!(leader_of(&partition, &leaders).map_err(|failure| failure.code), expected);
+            assert_eq!(
+                leader_of(&partition, &leaders).map_err(|failure| failure.code),
+                expected
+            );
         }
     }
 }

@@ -14,12 +14,12 @@ use ottla_base::record::build::RecordHeader;
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::Settings as ConsumerSettings;
+use ottla_remote::client::consumer::settings::ConsumerSettings;
 use ottla_remote::client::consumer::{Consumer, Start};
 use ottla_remote::client::failure::Failure;
-use ottla_remote::client::producer::settings::Settings as ProducerSettings;
+use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Outgoing, Producer};
-use ottla_remote::client::settings::Settings;
+use ottla_remote::client::settings::ClientSettings;
 use ottla_remote::client::{Client, To};
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreateTopicsResponse;
@@ -83,7 +83,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
         ("enable.auto.commit", "false"),
     ]);
     let producer = with(&[("linger.ms", "0"), ("acks", acks)]);
-    let settings = Settings::new(servers, &given, "adminclient-1").map_err(Ended::failed)?;
+    let settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(Ended::failed)?;
     let consumer = ConsumerSettings::new(servers, &consumer).map_err(Ended::failed)?;
     let producer = ProducerSettings::new(servers, &producer).map_err(Ended::failed)?;
     let mut consumer = Consumer::new(consumer);

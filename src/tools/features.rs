@@ -3,7 +3,7 @@
 //! The levels are read from an ApiVersions response and changed with UpdateFeatures (KIP-584). `version-mapping` and
 //! `feature-dependencies` need no cluster.
 
-use crate::tools::commands::{Arguments, Wrong};
+use crate::tools::commands::{Arguments, NotRun};
 use crate::tools::ended::Ended;
 use crate::tools::{Entrance, connect, feature_levels, say, thrown};
 use ottla_decisions::metadata::feature::METADATA_VERSION;
@@ -26,7 +26,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let help = include_str!("help/features.txt");
     let mistake = |message: &str| Ended::failed(format!("Command line error: {message}. Type --help for help."));
     let arguments = Arguments::parse(help, &arguments, &[("--node-id", "Integer")]).map_err(|wrong| match wrong {
-        Wrong::Mistake(wrong) => mistake(&wrong.message),
+        NotRun::Mistake(wrong) => mistake(&wrong.message),
         wrong => wrong.into(),
     })?;
     match arguments.command {

@@ -1,7 +1,7 @@
 //! `kafka-get-offsets`: prints the first or last offset of partitions, or the offset at a time.
 //!
-//! The tool lists all topics, filters their partitions (`Rule`), and sends ListOffsets for the rest. Each result is a
-//! line `topic:partition:offset`.
+//! The tool lists all topics, filters their partitions (`PartitionFilter`), and sends ListOffsets for the rest. Each
+//! result is a line `topic:partition:offset`.
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -26,35 +26,35 @@ const TIMES: [&str; 6] = [
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let done = show(&arguments).await;
     done.map_err(|wrong| match wrong {
-        Wrong::Ended(ended) => ended,
-        Wrong::Said(reason) => Ended::failed(format!("Error occurred: {reason}")),
+        GetOffsetsError::Ended(ended) => ended,
+        GetOffsetsError::Said(reason) => Ended::failed(format!("Error occurred: {reason}")),
     })
 }
 
 /// Why the tool ends early.
-enum Wrong {
+enum GetOffsetsError {
     Ended(Ended),
     /// A reason that is printed after `Error occurred:`.
     Said(String),
 }
 
-fn said(ended: Ended) -> Wrong {
-    Wrong::Said(ended.into_text())
+fn said(ended: Ended) -> GetOffsetsError {
+    GetOffsetsError::Said(ended.into_text())
 }
 
-async fn show(arguments: &[String]) -> Result<(), Wrong> {
+async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     let options = Options::parse(include_str!("help/get-offsets.txt"), arguments).map_err(said)?;
-    options.help_or_version(PURPOSE).map_err(Wrong::Ended)?;
-    options.require(&["bootstrap-server"]).map_err(Wrong::Ended)?;
-    check_servers(&options).map_err(Wrong::Ended)?;
+    options.help_or_version(PURPOSE).map_err(GetOffsetsError::Ended)?;
+    options.require(&["bootstrap-server"]).map_err(GetOffsetsError::Ended)?;
+    check_servers(&options).map_err(GetOffsetsError::Ended)?;
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
         let reason = "--topic-partitions cannot be used with --topic or --partitions";
-        return Err(Wrong::Said(reason.to_owned()));
+        return Err(GetOffsetsError::Said(reason.to_owned()));
     }
     let time = time(options.text("time").map_err(said)?.unwrap_or("latest"))?;
     let rules = rules(&options)?;
     let mut client = admin(&options).map_err(said)?;
-    let thrown = |failure| Wrong::Said(thrown::exception(&failure));
+    let thrown = |failure| GetOffsetsError::Said(thrown::exception(&failure));
     let topics = all_topics(&mut client).await.map_err(thrown)?.topics;
     let shown = |topic: &str| !(options.has("exclude-internal-topics") && is_internal(topic));
     let named = topics
@@ -68,7 +68,7 @@ async fn show(arguments: &[String]) -> Result<(), Wrong> {
     let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect();
     if wanted.is_empty() {
         let reason = "Could not match any topic-partitions with the specified filters";
-        return Err(Wrong::Said(reason.to_owned()));
+        return Err(GetOffsetsError::Said(reason.to_owned()));
     }
     let mut found: Vec<(String, TopicPartition, i64)> = Vec::with_capacity(wanted.len());
     for (partition, offset) in client.offsets(&wanted).await.map_err(thrown)? {
@@ -106,7 +106,7 @@ fn check_servers(options: &Options) -> Result<(), Ended> {
 }
 
 /// Converts `--time` to the timestamp of a ListOffsets request: one of the names in `TIMES`, or a number.
-fn time(text: &str) -> Result<i64, Wrong> {
+fn time(text: &str) -> Result<i64, GetOffsetsError> {
     if let Some(index) = TIMES.iter().position(|name| *name == text) {
         return Ok(-1 - index as i64);
     }
@@ -116,14 +116,14 @@ fn time(text: &str) -> Result<i64, Wrong> {
             .zip(1..)
             .map(|(name, number)| format!("-{number} or {name}"));
         let names = names.collect::<Vec<_>>().join(" / ");
-        Wrong::Said(format!(
+        GetOffsetsError::Said(format!(
             "Malformed time argument {text}. Please use {names}, or a specified long format timestamp"
         ))
     })
 }
 
 /// A filter for partitions.
-struct Rule {
+struct PartitionFilter {
     topic: Regex,
     partitions: Partitions,
 }
@@ -136,7 +136,7 @@ enum Partitions {
     Range(i32, i32),
 }
 
-impl Rule {
+impl PartitionFilter {
     fn includes(&self, partition: &TopicPartition) -> bool {
         let right = match &self.partitions {
             Partitions::These(these) => these.is_empty() || these.contains(&partition.index),
@@ -148,7 +148,7 @@ impl Rule {
 
 /// Reads the filters from `--topic-partitions`, or else one filter from `--topic` and `--partitions`. A partition is
 /// printed if any filter includes it.
-fn rules(options: &Options) -> Result<Vec<Rule>, Wrong> {
+fn rules(options: &Options) -> Result<Vec<PartitionFilter>, GetOffsetsError> {
     if let Some(list) = options.text("topic-partitions").map_err(said)? {
         return list.trim_end_matches(',').split(',').map(rule).collect();
     }
@@ -158,11 +158,11 @@ fn rules(options: &Options) -> Result<Vec<Rule>, Wrong> {
         these => these.split(',').map(str::parse).collect(),
     };
     let numbers = numbers.map_err(|_| {
-        Wrong::Said(format!(
+        GetOffsetsError::Said(format!(
             "--partitions expects a comma separated list of numeric partition ids, but received: {these}"
         ))
     })?;
-    Ok(vec![Rule {
+    Ok(vec![PartitionFilter {
         topic: pattern(options.text("topic").map_err(said)?.unwrap_or(".*")).map_err(said)?,
         partitions: Partitions::These(numbers),
     }])
@@ -170,9 +170,9 @@ fn rules(options: &Options) -> Result<Vec<Rule>, Wrong> {
 
 /// Reads a filter like `topic:1`, `topic:1-3`, `topic:1-`, `topic:-3` or `topic`. The topic may be missing. The topic
 /// is a regular expression, and a range does not include its end: `topic:1-3` means partitions 1 and 2.
-fn rule(text: &str) -> Result<Rule, Wrong> {
+fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
     let invalid = || {
-        Wrong::Said(format!(
+        GetOffsetsError::Said(format!(
             "org.apache.kafka.tools.TerseException: Invalid rule specification: {text}"
         ))
     };
@@ -181,7 +181,7 @@ fn rule(text: &str) -> Result<Rule, Wrong> {
         "" => Ok(usual),
         text if text.chars().all(|letter| letter.is_ascii_digit()) => text
             .parse()
-            .map_err(|_| Wrong::Said(format!("For input string: \"{text}\""))),
+            .map_err(|_| GetOffsetsError::Said(format!("For input string: \"{text}\""))),
         _ => Err(invalid()),
     };
     let partitions = match partitions.split_once('-') {
@@ -189,7 +189,7 @@ fn rule(text: &str) -> Result<Rule, Wrong> {
         None if partitions.is_empty() => Partitions::Range(0, i32::MAX),
         None => Partitions::These(vec![number(partitions, 0)?]),
     };
-    Ok(Rule {
+    Ok(PartitionFilter {
         topic: pattern(if topic.is_empty() { ".*" } else { topic }).map_err(said)?,
         partitions,
     })

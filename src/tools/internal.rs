@@ -3,7 +3,7 @@
 //! Both `kafka-dump-log` and `kafka-console-consumer` use this. A key starts with the record type and a value with its
 //! version, two bytes each. The type selects the declarations by which `declared.rs` reads the rest.
 
-use crate::tools::declared::Declared;
+use crate::tools::declared::MessageDeclaration;
 use bytes::Bytes;
 use ottla_base::json::Json;
 use ottla_schema::declarations;
@@ -43,7 +43,9 @@ pub fn read(topic: Topic, key: &[u8], value: Option<&[u8]>) -> Result<Internal, 
         // Values of `__transaction_state` are declared without a type, because there is only one.
         let is_wanted =
             |name: &str, known: Option<i16>| name.ends_with(what) && known.is_none_or(|known| known == kind);
-        declarations.iter().find_map(|text| Declared::find(text, is_wanted))
+        declarations
+            .iter()
+            .find_map(|text| MessageDeclaration::find(text, is_wanted))
     };
     let Some(declared) = find("Key") else {
         return Ok(Internal::Unknown(kind));

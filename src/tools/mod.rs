@@ -65,7 +65,7 @@ use ottla_base::system;
 use ottla_base::system::complain;
 pub use ottla_base::system::say;
 use ottla_remote::client::Client;
-use ottla_remote::client::settings::Settings;
+use ottla_remote::client::settings::ClientSettings;
 use std::fmt::Display;
 use std::io;
 use std::io::Write;
@@ -217,7 +217,7 @@ fn connect(entrance: &Entrance<'_>, config: Option<&str>) -> Result<Client, Ende
     let (Entrance::Brokers(bootstrap) | Entrance::Controllers(bootstrap)) = entrance;
     // Kafka's tools start with this line whatever is wrong. The reason follows after a stack trace.
     let refused = |reason: String| Ended::failed(format!("Failed to create new KafkaAdminClient\n{reason}"));
-    let mut settings = Settings::new(bootstrap, &given, "adminclient-1").map_err(refused)?;
+    let mut settings = ClientSettings::new(bootstrap, &given, "adminclient-1").map_err(refused)?;
     let is_known = |server: &Address| {
         let port = u16::try_from(server.port).unwrap_or(0);
         (server.host.as_str(), port).to_socket_addrs().is_ok()

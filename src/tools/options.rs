@@ -17,7 +17,7 @@ const DESCRIPTION: &str = "Description";
 /// A parsed command line.
 pub struct Options {
     help: &'static str,
-    declared: Vec<Declared>,
+    declared: Vec<OptionDeclaration>,
     /// The options in the order of the command line: index in `declared`, and the value if there is one.
     given: Vec<(usize, Option<String>)>,
     /// Words that belong to no option.
@@ -25,7 +25,7 @@ pub struct Options {
 }
 
 /// An option of a tool.
-struct Declared {
+struct OptionDeclaration {
     name: &'static str,
     value: Value,
     /// The help marks required options with an asterisk.
@@ -257,7 +257,7 @@ fn explained(help: &str, wrong: impl Display) -> Ended {
 }
 
 /// Reads the options in the left column of a help text.
-fn declared(help: &'static str) -> Vec<Declared> {
+fn declared(help: &'static str) -> Vec<OptionDeclaration> {
     // The left column ends where the title of the right one begins. Descriptions may mention options, too, and must not
     // be read.
     let width = help
@@ -265,7 +265,7 @@ fn declared(help: &'static str) -> Vec<Declared> {
         .next()
         .and_then(|header| header.find(DESCRIPTION))
         .unwrap_or(0);
-    let mut declared: Vec<Declared> = Vec::new();
+    let mut declared: Vec<OptionDeclaration> = Vec::new();
     for line in help.lines() {
         let left = line.get(..width).unwrap_or(line);
         let (required, left) = match left.strip_prefix("* ") {
@@ -275,7 +275,7 @@ fn declared(help: &'static str) -> Vec<Declared> {
         let (option, value) = left.split_at(left.find(['<', '[']).unwrap_or(left.len()));
         let name = option.trim_end().trim_start_matches('-');
         if left.starts_with('-') && !name.is_empty() {
-            declared.push(Declared {
+            declared.push(OptionDeclaration {
                 name,
                 value: Value::None,
                 required,

@@ -14,8 +14,8 @@ use ottla_base::system::Instant;
 use ottla_base::types::Offset;
 use ottla_remote::client::consumer::Position;
 use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::Settings;
-use ottla_remote::client::consumer::{Change, Consumer};
+use ottla_remote::client::consumer::settings::ConsumerSettings;
+use ottla_remote::client::consumer::{AssignmentChange, Consumer};
 use ottla_remote::client::failure::Failure;
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     }
     let revoked = consumer.close().await;
     if !revoked.is_empty() {
-        tell_of(Change::Revoked(revoked));
+        tell_of(AssignmentChange::Revoked(revoked));
     }
     say(event("shutdown_complete", []));
     if consumed.is_ok() {
@@ -83,7 +83,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
 }
 
 /// Builds the consumer's settings. The options and their defaults win over the properties file.
-fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
+fn settings(arguments: &Arguments) -> Result<ConsumerSettings, Ended> {
     let mut given = config(HELP, arguments, "--consumer.config")?;
     let protocol = arguments.text("--group-protocol").unwrap_or("classic");
     let is_classic = protocol.eq_ignore_ascii_case("classic");
@@ -115,7 +115,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     let all = options.into_iter().chain(perhaps).chain(assignor);
     given.extend(all.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let servers = arguments.text("--bootstrap-server").unwrap_or_default();
-    Settings::new(servers, &given).map_err(Ended::failed)
+    ConsumerSettings::new(servers, &given).map_err(Ended::failed)
 }
 
 /// Polls until `--max-messages` is reached, or forever if it is negative. Unless `--enable-autocommit` is given,
@@ -206,10 +206,10 @@ fn of_record(arrived: &Arrived<'_>) -> Json {
     )
 }
 
-fn tell_of(change: Change) {
+fn tell_of(change: AssignmentChange) {
     let (name, partitions) = match change {
-        Change::Revoked(partitions) => ("partitions_revoked", partitions),
-        Change::Assigned(partitions) => ("partitions_assigned", partitions),
+        AssignmentChange::Revoked(partitions) => ("partitions_revoked", partitions),
+        AssignmentChange::Assigned(partitions) => ("partitions_assigned", partitions),
     };
     let partitions = partitions.iter().map(|(topic, partition)| {
         Json::of([

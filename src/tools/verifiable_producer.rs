@@ -12,7 +12,7 @@ use ottla_base::config::Properties;
 use ottla_base::config::value::java_double;
 use ottla_base::json::Json;
 use ottla_base::system;
-use ottla_remote::client::producer::settings::Settings;
+use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,14 +31,14 @@ const NUMBERS: &[(&str, &str)] = &[
 
 /// How the key and value of a record are made from its number.
 #[derive(Clone, Copy)]
-struct Form {
+struct RecordFormat {
     /// With `--value-prefix`, values look like `prefix.number`.
     prefix: Option<i32>,
     /// With `--repeating-keys`, keys count from 0 to below this number and start again. Otherwise keys are null.
     repeating: Option<u64>,
 }
 
-impl Form {
+impl RecordFormat {
     fn key(self, number: u64) -> Option<String> {
         self.repeating.map(|keys| (number % keys.max(1)).to_string())
     }
@@ -73,7 +73,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     }
     let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
     let repeating: Option<i64> = arguments.number("--repeating-keys");
-    let form = Form {
+    let form = RecordFormat {
         prefix: arguments.number("--value-prefix"),
         repeating: repeating.map(i64::unsigned_abs),
     };
@@ -106,7 +106,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
 }
 
 /// Sends `--max-messages` records, or sends forever if that is negative. Does not wait for the acknowledgements.
-async fn send_all(producer: &Producer, arguments: &Arguments, form: Form, counted: &Counted) {
+async fn send_all(producer: &Producer, arguments: &Arguments, form: RecordFormat, counted: &Counted) {
     let most: i64 = arguments.number("--max-messages").unwrap_or(-1);
     let most = u64::try_from(most).unwrap_or(u64::MAX);
     let began = system::date();
@@ -142,7 +142,7 @@ async fn send_all(producer: &Producer, arguments: &Arguments, form: Form, counte
 }
 
 /// Prints an event for each record of a batch that was acknowledged or has failed.
-fn tell(form: Form, counted: &Counted, delivery: &Delivery<'_>) {
+fn tell(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) {
     for (number, place) in delivery.marks.iter().zip(0..) {
         let key = form.key(*number).map_or(Json::Null, Json::Text);
         let value = Json::Text(form.value(*number));
@@ -181,7 +181,7 @@ fn tell(form: Form, counted: &Counted, delivery: &Delivery<'_>) {
 }
 
 /// Builds the producer's settings. The properties file wins over `--acks`, and may also turn retries on.
-fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
+fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
     let mut given = Properties::new();
     let acks = arguments.text("--acks").unwrap_or("-1");
     if !["0", "1", "-1"].contains(&acks) {
@@ -193,7 +193,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     given.insert("retries".to_owned(), "0".to_owned());
     given.extend(config(HELP, arguments, "--producer.config")?);
     let servers = arguments.text("--bootstrap-server").unwrap_or_default();
-    Settings::new(servers, &given).map_err(Ended::failed)
+    ProducerSettings::new(servers, &given).map_err(Ended::failed)
 }
 
 /// Reads the properties file. Two options can name it, of which `old` is deprecated.

@@ -7,7 +7,7 @@
 use crate::support::cluster::{Cluster, PATIENCE, led_by, reassign};
 use crate::support::transactional::{Producer, coordinator};
 use ottla_base::config::check::Check;
-use ottla_base::config::key::{Key, Kind};
+use ottla_base::config::key::{Key, ValueType};
 use ottla_base::config::keys::broker_keys;
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -75,9 +75,9 @@ fn a_cluster_works_with_every_buffer_at_its_smallest_legal_size() {
 /// `None` if the key is not a whole number.
 fn largest_value(key: &Key) -> Option<i64> {
     let of_type = match key.kind {
-        Kind::Short => i16::MAX.into(),
-        Kind::Int => i32::MAX.into(),
-        Kind::Long => i64::MAX,
+        ValueType::Short => i16::MAX.into(),
+        ValueType::Int => i32::MAX.into(),
+        ValueType::Long => i64::MAX,
         _ => return None,
     };
     match key.check {

@@ -3,8 +3,8 @@
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder};
 use ottla_base::system::Instant;
-use ottla_remote::client::consumer::settings::Settings;
-use ottla_remote::client::consumer::{Change, Consumer};
+use ottla_remote::client::consumer::settings::ConsumerSettings;
+use ottla_remote::client::consumer::{AssignmentChange, Consumer};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl Reader {
             given.push(("heartbeat.interval.ms", "50"));
         }
         let given = given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let mut consumer = Consumer::new(Settings::new(address, &given.collect()).unwrap());
+        let mut consumer = Consumer::new(ConsumerSettings::new(address, &given.collect()).unwrap());
         consumer.subscribe(&[protocol]).unwrap();
         let has = BTreeSet::new();
         Reader { consumer, has }
@@ -41,8 +41,10 @@ impl Reader {
         polled.unwrap();
         for (_, change) in self.consumer.changes.drain(..) {
             match change {
-                Change::Assigned(given) => self.has.extend(given.iter().map(|(_, index)| *index)),
-                Change::Revoked(taken) => self.has.retain(|index| !taken.iter().any(|(_, other)| other == index)),
+                AssignmentChange::Assigned(given) => self.has.extend(given.iter().map(|(_, index)| *index)),
+                AssignmentChange::Revoked(taken) => {
+                    self.has.retain(|index| !taken.iter().any(|(_, other)| other == index))
+                }
             }
         }
     }

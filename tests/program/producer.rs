@@ -2,7 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder, transactional};
-use ottla_remote::client::producer::settings::Settings;
+use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Outgoing, Producer};
 use std::time::{Duration, Instant};
 
@@ -54,7 +54,7 @@ async fn a_transaction_is_committed_whole_or_not_at_all() {
     let (host, port) = broker.address();
     let given = [("transactional.id", NAME), ("linger.ms", "60000")];
     let given = given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let settings = Settings::new(&format!("{host}:{port}"), &given.collect()).unwrap();
+    let settings = ProducerSettings::new(&format!("{host}:{port}"), &given.collect()).unwrap();
     let producer = Producer::start(settings, Box::new(|_| {}));
     send(&producer, &[b"first"]).await;
     send(&producer, &[&[b'x'; 60], &[b'y'; 60], &[b'z'; 60]]).await;

@@ -25,7 +25,9 @@ fn decode(text: &str, plus: u8) -> Decoded {
         let digits = after.split_at_checked(2).filter(|_| *first == b'%');
         let escaped = digits.and_then(|(digits, after)| {
             // `from_str_radix` alone would also accept a sign.
-            let digits = std::str::from_utf8(digits).ok().filter(|_| digits.iter().all(u8::is_ascii_hexdigit))?;
+            let digits = std::str::from_utf8(digits)
+                .ok()
+                .filter(|_| digits.iter().all(u8::is_ascii_hexdigit))?;
             Some((u8::from_str_radix(digits, 16).ok()?, after))
         });
         is_well_formed &= *first != b'%' || escaped.is_some();

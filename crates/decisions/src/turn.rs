@@ -1,15 +1,16 @@
 //! Input and output of one command or timer of a coordinator. Each kind of coordinator adds how it writes its records.
 
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::Timestamp;
 
-/// One step of a coordinator: it reads the `World` and collects records, replies and timers in a `Decision`.
+/// One step of a coordinator: it reads the `CoordinatorInputs` and collects records, replies and timers in a
+/// `Decision`.
 ///
 /// The functions that handle a command pass the turn along and add to it. Nothing is written or sent until the state
 /// machine returns the decision to the runtime.
 pub struct Turn<'a, M: Machine> {
-    pub world: &'a World,
+    pub world: &'a CoordinatorInputs,
     pub decision: Decision<M>,
     /// Bytes that this command may still write. All its records must fit into one batch.
     pub room: usize,
@@ -17,7 +18,7 @@ pub struct Turn<'a, M: Machine> {
 
 impl<'a, M: Machine> Turn<'a, M> {
     /// Begins a decision that may write `room` bytes.
-    pub fn with_room(world: &'a World, room: usize) -> Self {
+    pub fn with_room(world: &'a CoordinatorInputs, room: usize) -> Self {
         Turn {
             world,
             decision: Decision::none(),

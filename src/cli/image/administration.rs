@@ -4,7 +4,7 @@
 //! The API runs in the helper process that `port.rs` starts, and keeps no state. For each HTTP request it connects to
 //! the brokers as an ordinary Kafka client.
 
-use crate::cli::image::http::Question;
+use crate::cli::image::http::HttpRequest;
 use crate::cli::image::users;
 use crate::containers::jaas;
 use ottla_base::config::Properties;
@@ -12,7 +12,7 @@ use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_remote::client::Client;
-use ottla_remote::client::settings::Settings;
+use ottla_remote::client::settings::ClientSettings;
 
 /// Timeout for health checks.
 const PATIENCE_MS: &str = "1000";
@@ -44,7 +44,7 @@ impl Cluster {
     /// Returns the logins to try, one after the other. A caller's SCRAM mechanism is unknown, so both are tried. An
     /// entry `None` means to connect without a login. The list is empty if the caller must log in but has sent no name
     /// and password.
-    fn logins(&self, question: &Question<'_>) -> Vec<Option<Login>> {
+    fn logins(&self, question: &HttpRequest<'_>) -> Vec<Option<Login>> {
         if !self.is_guarded {
             return vec![self.own_login()];
         }
@@ -66,7 +66,11 @@ impl Cluster {
             ];
             given.extend(login.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
-        Ok(Client::new(Settings::new(&self.servers, &given, "administration")?))
+        Ok(Client::new(ClientSettings::new(
+            &self.servers,
+            &given,
+            "administration",
+        )?))
     }
 
     /// Returns the ids of the live brokers. There are none while the brokers refuse connections.
@@ -83,7 +87,7 @@ impl Cluster {
 }
 
 /// Returns the whole HTTP response to a request, or `None` if this API does not know the method or path.
-pub async fn answer(question: &Question<'_>, cluster: &Cluster) -> Option<String> {
+pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<String> {
     let (status, told) = match (users::read(question), question.path) {
         (Some(wish), _) => change(question, wish, cluster).await,
         (None, path @ ("/v1/brokers" | "/v1/status/ready" | "/v1/cluster/health_overview"))
@@ -102,7 +106,11 @@ pub async fn answer(question: &Question<'_>, cluster: &Cluster) -> Option<String
 
 /// Carries out a request about users, and returns the HTTP status and the body. If the brokers refuse every login of
 /// the caller, the status is 401.
-async fn change(question: &Question<'_>, wish: Result<users::Wish, String>, cluster: &Cluster) -> (&'static str, Json) {
+async fn change(
+    question: &HttpRequest<'_>,
+    wish: Result<users::Wish, String>,
+    cluster: &Cluster,
+) -> (&'static str, Json) {
     let refused = |status, reason: String| (status, Json::of([("message", Json::text(reason))]));
     let wish = match wish {
         Ok(wish) => wish,
@@ -197,10 +205,10 @@ mod tests {
             certificates: None,
         };
         for (method, path) in [("GET", ""), ("POST", "/v1/brokers"), ("GET", "/v1/security/users/a")] {
-            let question = Question {
+            let question = HttpRequest {
                 method,
                 path,
-                ..Question::default()
+                ..HttpRequest::default()
             };
             assert_eq!(answer(&question, &cluster).await, None);
         }
@@ -215,7 +223,7 @@ mod tests {
             certificates: None,
         };
         for body in ["{", r#"{"username":"a","password":"p","algorithm":"SCRAM-SHA-1"}"#] {
-            let question = Question {
+            let question = HttpRequest {
                 method: "POST",
                 path: "/v1/security/users",
                 body: body.as_bytes(),

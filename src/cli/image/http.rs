@@ -10,7 +10,7 @@ const MOST_HEADERS: usize = 64;
 
 /// An HTTP request.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Question<'a> {
+pub struct HttpRequest<'a> {
     pub method: &'a str,
     /// The path without its query string and without slashes at the end.
     pub path: &'a str,
@@ -20,25 +20,26 @@ pub struct Question<'a> {
 }
 
 /// Result of parsing the bytes that have arrived so far.
-pub enum Read<'a> {
-    Whole(Question<'a>),
+pub enum ParseProgress<'a> {
+    Whole(HttpRequest<'a>),
     /// The request is not complete yet.
     Part,
     /// The bytes are not a valid HTTP request.
     Nonsense,
 }
 
-/// Parses a request from its first byte. After `Read::Part`, call this again with all bytes that have arrived so far.
-pub fn read(bytes: &[u8]) -> Read<'_> {
+/// Parses a request from its first byte. After `ParseProgress::Part`, call this again with all bytes that have arrived
+/// so far.
+pub fn read(bytes: &[u8]) -> ParseProgress<'_> {
     let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
     let mut head = httparse::Request::new(&mut headers);
     let length = match head.parse(bytes) {
         Ok(httparse::Status::Complete(length)) => length,
-        Ok(httparse::Status::Partial) => return Read::Part,
-        Err(_) => return Read::Nonsense,
+        Ok(httparse::Status::Partial) => return ParseProgress::Part,
+        Err(_) => return ParseProgress::Nonsense,
     };
     let (Some(method), Some(target)) = (head.method, head.path) else {
-        return Read::Nonsense;
+        return ParseProgress::Nonsense;
     };
     let header = |name: &str| {
         let mut named = head.headers.iter();
@@ -48,16 +49,16 @@ pub fn read(bytes: &[u8]) -> Read<'_> {
     };
     let expected = header("content-length").map_or(Some(0), |text| text.parse().ok());
     let (Some(expected), Some(rest)) = (expected, bytes.get(length..)) else {
-        return Read::Nonsense;
+        return ParseProgress::Nonsense;
     };
     match rest.get(..expected) {
-        Some(body) => Read::Whole(Question {
+        Some(body) => ParseProgress::Whole(HttpRequest {
             method,
             path: target.split('?').next().unwrap_or_default().trim_end_matches('/'),
             login: header("authorization").and_then(login),
             body,
         }),
-        None => Read::Part,
+        None => ParseProgress::Part,
     }
 }
 
@@ -80,16 +81,16 @@ mod tests {
     fn an_http_request_is_complete_once_its_body_has_arrived() {
         let text = b"POST /v1/security/users/?x HTTP/1.1\r\nHost: a\r\ncontent-length: 4\r\nAuthorization: Basic YTpiOmM=\r\n\r\n{  }";
         for length in 0..text.len() {
-            assert!(matches!(read(&text[..length]), Read::Part), "{length}");
+            assert!(matches!(read(&text[..length]), ParseProgress::Part), "{length}");
         }
-        let Read::Whole(question) = read(text) else {
+        let ParseProgress::Whole(question) = read(text) else {
             panic!("not whole");
         };
         let (method, path, body) = ("POST", "/v1/security/users", &b"{  }"[..]);
         let login = Some(("a".to_owned(), "b:c".to_owned()));
         assert_eq!(
             question,
-            Question {
+            HttpRequest {
                 method,
                 path,
                 login,
@@ -106,11 +107,11 @@ mod tests {
             b"POST / HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
             b"POST / HTTP/1.1\r\nContent-Length: 99999999999999999999999\r\n\r\n",
         ] {
-            assert!(matches!(read(text), Read::Nonsense), "{text:?}");
+            assert!(matches!(read(text), ParseProgress::Nonsense), "{text:?}");
         }
         // The announced length must not decide an allocation.
         let endless = format!("POST / HTTP/1.1\r\nContent-Length: {}\r\n\r\n", usize::MAX);
-        assert!(matches!(read(endless.as_bytes()), Read::Part));
+        assert!(matches!(read(endless.as_bytes()), ParseProgress::Part));
     }
 
     #[test]

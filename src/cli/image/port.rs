@@ -6,7 +6,7 @@
 
 use crate::cli::Action;
 use crate::cli::image::administration::Cluster;
-use crate::cli::image::http::Read;
+use crate::cli::image::http::ParseProgress;
 use crate::cli::image::{administration, http, utility};
 use crate::containers::redpanda;
 use bytes::BytesMut;
@@ -196,8 +196,8 @@ async fn converse(
         asked.reserve(PIECE);
         let length = stream.receive(&mut asked, PIECE).await?;
         match (cluster, http::read(&asked)) {
-            (Some(_), Read::Part) if length > 0 && asked.len() < LONGEST_QUESTION => {}
-            (Some(cluster), Read::Whole(question)) => break administration::answer(&question, cluster).await,
+            (Some(_), ParseProgress::Part) if length > 0 && asked.len() < LONGEST_QUESTION => {}
+            (Some(cluster), ParseProgress::Whole(question)) => break administration::answer(&question, cluster).await,
             _ => break None,
         }
     };

@@ -2,8 +2,8 @@
 
 use crate::cli::image::{environment, port};
 use crate::cli::{Action, StartOptions, explain, start};
-use crate::containers::era;
 use crate::containers::logging::ImageLogging;
+use crate::containers::zookeeper_config;
 use crate::tools::Tool;
 use ottla_base::config::{Properties, jaas_file};
 use ottla_base::system::{Scratch, complain};
@@ -38,7 +38,7 @@ pub fn start(words: &[String]) -> Result<Action, String> {
         Ok(matches) => matches,
         Err(error) => return Ok(Action::Done(explain(&error))),
     };
-    let (given, scratch) = start::given(&matches)?;
+    let (given, scratch) = start::unchecked_properties(&matches)?;
     as_kafka(given, scratch, StartupLines::Kafka)
 }
 
@@ -68,10 +68,10 @@ pub fn as_kafka(
         .get("KAFKA_ZOOKEEPER_CONNECT")
         .is_some_and(|place| !place.is_empty());
     let startup_lines = match startup_lines {
-        StartupLines::Kafka if said || era::uses_zookeeper(&given) => StartupLines::KafkaWithZookeeper,
+        StartupLines::Kafka if said || zookeeper_config::uses_zookeeper(&given) => StartupLines::KafkaWithZookeeper,
         startup_lines => startup_lines,
     };
-    if let Some(warning) = era::renew(&mut given) {
+    if let Some(warning) = zookeeper_config::convert_to_kraft(&mut given) {
         complain(format!("ottla: warning: {warning}"));
     }
     jaas_file::add_to(&mut given)?;

@@ -1,6 +1,6 @@
 //! The part of Redpanda's admin API that manages users. The brokers store them as SCRAM credentials.
 
-use crate::cli::image::http::Question;
+use crate::cli::image::http::HttpRequest;
 use crate::tools::scram_users;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
@@ -26,7 +26,7 @@ pub enum Wish {
 
 /// Parses a request to `/v1/security/users` or `/v1/security/users/NAME`. Returns `None` for any other path, and for a
 /// method that the path does not have. An error is a mistake of the caller.
-pub fn read(question: &Question<'_>) -> Option<Result<Wish, String>> {
+pub fn read(question: &HttpRequest<'_>) -> Option<Result<Wish, String>> {
     let name = question.path.strip_prefix(PATH)?;
     // `None` if the path names no user, `Some(None)` if the name cannot be decoded.
     let name = match name.strip_prefix('/') {
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     fn asked(method: &str, path: &str, body: &[u8]) -> Option<Result<Wish, String>> {
-        read(&Question {
+        read(&HttpRequest {
             method,
             path,
             body,

@@ -15,7 +15,7 @@ use ottla_base::config::Properties;
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_remote::client::Client;
-use ottla_remote::client::settings::Settings;
+use ottla_remote::client::settings::ClientSettings;
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
@@ -129,7 +129,7 @@ pub fn ready(words: &[&str]) -> Result<(), String> {
     };
     let (wanted, patience) = (*brokers as usize, Duration::from_secs(u64::from(*seconds)));
     given.insert("default.api.timeout.ms".to_owned(), patience.as_millis().to_string());
-    let client = Client::new(Settings::new(servers, &given, "kafka-ready")?);
+    let client = Client::new(ClientSettings::new(servers, &given, "kafka-ready")?);
     let found = run_here(wait(client, wanted, patience))?;
     if found >= wanted {
         Ok(())

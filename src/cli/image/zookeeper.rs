@@ -3,7 +3,7 @@
 
 use crate::cli::image::port;
 use crate::cli::{Action, start};
-use crate::containers::era;
+use crate::containers::zookeeper_config;
 use crate::tools::Tool;
 use ottla_base::config::listener::SecurityProtocol;
 use ottla_base::system::complain;
@@ -37,8 +37,8 @@ pub fn start(words: &[String]) -> Result<Action, String> {
 pub fn configs(words: &[String]) -> Option<Action> {
     let at = words.iter().position(|word| word == OPTION)?;
     let mut files = CONFIGURED.iter().filter_map(|file| start::read(Path::new(file)).ok());
-    let mut given = files.find(era::uses_zookeeper)?;
-    era::renew(&mut given);
+    let mut given = files.find(zookeeper_config::uses_zookeeper)?;
+    zookeeper_config::convert_to_kraft(&mut given);
     let config = start::checked(&given).ok()?;
     let mut listeners = config.broker_listeners();
     let open = listeners.find(|listener| listener.protocol == SecurityProtocol::Plaintext)?;

@@ -18,14 +18,14 @@ const USUAL_MECHANISM: &str = "SCRAM-SHA-256";
 
 /// Addresses, and the client properties to connect to them. Certificates are still given as paths of files.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct ConnectionSettings {
     pub servers: String,
     pub properties: Properties,
 }
 
 /// Returns how to reach the brokers. `file` is the text of the node's configuration. The security protocol follows from
 /// the keys: SASL if there is a `user`, and TLS if the `tls.` keys or the node's own listener ask for it.
-pub fn to_brokers(keys: &Keys, file: &str) -> Result<Way, String> {
+pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String> {
     let named = said(keys, "brokers");
     let own = in_file(file, "kafka_api")
         .into_iter()
@@ -49,7 +49,7 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<Way, String> {
     let mut properties = Properties::from([("security.protocol".to_owned(), protocol.to_owned())]);
     properties.extend(secured.into_iter().flatten().chain(login.into_iter().flatten()));
     let here = own.map(|listener| listener.address.replace("0.0.0.0", "localhost"));
-    Ok(Way {
+    Ok(ConnectionSettings {
         servers: named
             .map(str::to_owned)
             .or(here)
@@ -59,14 +59,14 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<Way, String> {
 }
 
 /// Returns how to reach the admin API. The login is not among the properties, because it is sent as an HTTP header.
-pub fn to_administration(keys: &Keys, file: &str) -> Result<Way, String> {
+pub fn to_administration(keys: &Keys, file: &str) -> Result<ConnectionSettings, String> {
     let named = said(keys, "admin.hosts");
     let certificates = certificates::of_administration(file).filter(|_| named.is_none());
     let secured = tls(keys, "admin.tls.")?.or_else(|| certificates.map(|keys| of_this_node(&keys)));
     let protocol = if secured.is_some() { "SSL" } else { "PLAINTEXT" };
     let mut properties = secured.unwrap_or_default();
     properties.insert("security.protocol".to_owned(), protocol.to_owned());
-    Ok(Way {
+    Ok(ConnectionSettings {
         servers: named.unwrap_or(USUAL_ADMINISTRATION).to_owned(),
         properties,
     })

@@ -2,7 +2,7 @@
 
 use crate::tools::configs::describe::{configs, number_of, singular, who};
 use crate::tools::configs::entities::{CLIENTS, Entities, IPS, LOGGERS, USERS};
-use crate::tools::configs::{Wrong, mistaken, quotas, users};
+use crate::tools::configs::{ConfigsError, mistaken, quotas, users};
 use crate::tools::options::Options;
 use crate::tools::properties::in_file;
 use crate::tools::say;
@@ -28,7 +28,7 @@ pub struct Changes {
 
 /// Applies `--add-config`, `--add-config-file` and `--delete-config`. `entities` must have passed `Entities::check`,
 /// which guarantees a type and a name.
-pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), Wrong> {
+pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), ConfigsError> {
     let changes = Changes::read(options)?;
     let (kind, name) = (entities.types[0].as_str(), entities.names[0].as_str());
     match kind {
@@ -52,10 +52,10 @@ pub async fn run(client: &mut Client, options: &Options, entities: &Entities) ->
 
 impl Changes {
     /// Reads the changes from the options, and checks that the keys to add have only legal characters.
-    fn read(options: &Options) -> Result<Changes, Wrong> {
+    fn read(options: &Options) -> Result<Changes, ConfigsError> {
         let mut added = Properties::new();
         if let Some(file) = options.text("add-config-file")? {
-            added = in_file(file).map_err(|ended| Wrong::Unforeseen(ended.into_text()))?;
+            added = in_file(file).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
         }
         if let Some(text) = options.text("add-config")? {
             added.extend(pairs(text).ok_or_else(|| {
@@ -116,7 +116,7 @@ fn outside_brackets(text: &str, separator: char) -> Vec<&str> {
 }
 
 /// Refuses changes to loggers that the broker does not have.
-async fn check_loggers(client: &mut Client, name: &str, changes: &Changes) -> Result<(), Wrong> {
+async fn check_loggers(client: &mut Client, name: &str, changes: &Changes) -> Result<(), ConfigsError> {
     let known = configs(client, LOGGERS, name, true).await?;
     let all = changes.deleted.iter().chain(changes.added.keys());
     let unknown = all.filter(|logger| !known.iter().any(|entry| entry.name == logger.as_str()));

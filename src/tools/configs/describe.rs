@@ -1,7 +1,7 @@
 //! `kafka-configs --describe`: prints configs.
 
 use crate::tools::configs::entities::{BROKERS, CLIENTS, Entities, GROUPS, IPS, LOGGERS, METRICS, TOPICS, USERS};
-use crate::tools::configs::{Wrong, mistaken, quotas, users};
+use crate::tools::configs::{ConfigsError, mistaken, quotas, users};
 use crate::tools::options::Options;
 use crate::tools::topic_configs::source;
 use crate::tools::topics::all_topics;
@@ -16,7 +16,7 @@ use ottla_schema::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_schema::list_config_resources_response::ListConfigResourcesResponse;
 
 /// Prints quotas for users, clients and addresses, also SCRAM credentials for users, and configs for all other types.
-pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), Wrong> {
+pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), ConfigsError> {
     let kind = entities.types[0].as_str();
     match kind {
         USERS | CLIENTS => {
@@ -46,7 +46,7 @@ pub fn singular(kind: &str) -> &str {
 }
 
 /// Prints the configs of one entity, or of all entities of the type. Without `all`, prints only their dynamic configs.
-async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: bool) -> Result<(), Wrong> {
+async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: bool) -> Result<(), ConfigsError> {
     let names = match name {
         Some(name) if all => vec![name.clone()],
         Some(name) => {
@@ -91,7 +91,7 @@ async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: 
 }
 
 /// Names of all entities of a type. The default configs for all brokers have an empty name.
-async fn known(client: &mut Client, kind: &str) -> Result<Vec<String>, Wrong> {
+async fn known(client: &mut Client, kind: &str) -> Result<Vec<String>, ConfigsError> {
     let mut names: Vec<String> = match kind {
         TOPICS => {
             let topics = all_topics(client).await?.topics;
@@ -153,7 +153,7 @@ pub async fn configs(
     kind: &str,
     name: &str,
     all: bool,
-) -> Result<Vec<DescribeConfigsResourceResult>, Wrong> {
+) -> Result<Vec<DescribeConfigsResourceResult>, ConfigsError> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: number_of(kind),

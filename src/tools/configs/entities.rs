@@ -3,7 +3,7 @@
 //! An entity is what configs belong to. It is selected either by `--entity-type` with `--entity-name` or
 //! `--entity-default`, or by a shorthand like `--topic NAME` or `--user-defaults`.
 
-use crate::tools::configs::{Wrong, mistaken};
+use crate::tools::configs::{ConfigsError, mistaken};
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
 
@@ -78,7 +78,7 @@ impl Entities {
 
     /// Reports the first mistake in the command line. Afterwards there is at least one type, and with `--alter` a name
     /// for each type. It is async because it resolves the host names of `ips`.
-    pub async fn check(&self, options: &Options) -> Result<(), Wrong> {
+    pub async fn check(&self, options: &Options) -> Result<(), ConfigsError> {
         if options.has("alter") == options.has("describe") {
             return Err(options
                 .usage("Command must include exactly one action: --describe, --alter")
@@ -95,7 +95,7 @@ impl Entities {
     }
 
     /// Checks that there is one known type, or the pair of users and clients.
-    fn check_types(&self, options: &Options) -> Result<(), Wrong> {
+    fn check_types(&self, options: &Options) -> Result<(), ConfigsError> {
         let types = &self.types;
         let again = |index: &usize| types[..*index].contains(&types[*index]);
         let twice: Vec<&str> = (0..types.len())
@@ -133,7 +133,7 @@ impl Entities {
 
     /// Checks that only one way of naming entities is used, that brokers are named by their ids, and that addresses can
     /// be resolved.
-    async fn check_names(&self, options: &Options) -> Result<(), Wrong> {
+    async fn check_names(&self, options: &Options) -> Result<(), ConfigsError> {
         let general = ["entity-name", "entity-type", "entity-default"]
             .iter()
             .any(|option| options.has(option));
@@ -169,7 +169,7 @@ impl Entities {
         [USERS, CLIENTS, BROKERS, IPS].iter().any(|kind| self.has(kind))
     }
 
-    fn check_describe(&self, options: &Options) -> Result<(), Wrong> {
+    fn check_describe(&self, options: &Options) -> Result<(), ConfigsError> {
         let types = self.types.join(",");
         if !self.has_defaults() && options.has("entity-default") {
             Err(mistaken(format!(
@@ -185,7 +185,7 @@ impl Entities {
     }
 
     /// Checks that `--alter` has an entity for each type, and something to change.
-    fn check_alter(&self, options: &Options) -> Result<(), Wrong> {
+    fn check_alter(&self, options: &Options) -> Result<(), ConfigsError> {
         let nobody = self.names.is_empty();
         if self.has_defaults() && nobody {
             return Err(mistaken(

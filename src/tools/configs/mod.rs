@@ -19,44 +19,44 @@ use ottla_remote::client::failure::Failure;
 const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group";
 
 /// Why the tool ends early.
-pub enum Wrong {
+pub enum ConfigsError {
     /// An error that is printed as it is.
     Ended(Ended),
     /// An error that Kafka's tool reports together with the command line.
     Unforeseen(String),
 }
 
-impl From<Ended> for Wrong {
-    fn from(ended: Ended) -> Wrong {
-        Wrong::Ended(ended)
+impl From<Ended> for ConfigsError {
+    fn from(ended: Ended) -> ConfigsError {
+        ConfigsError::Ended(ended)
     }
 }
 
-impl From<Failure> for Wrong {
-    fn from(failure: Failure) -> Wrong {
+impl From<Failure> for ConfigsError {
+    fn from(failure: Failure) -> ConfigsError {
         match failure.code {
-            ErrorCode::UnsupportedVersion => Wrong::Ended(Ended::failed(failure.to_string())),
-            _ => Wrong::Unforeseen(failure.to_string()),
+            ErrorCode::UnsupportedVersion => ConfigsError::Ended(Ended::failed(failure.to_string())),
+            _ => ConfigsError::Unforeseen(failure.to_string()),
         }
     }
 }
 
 /// A mistake in the command line.
-fn mistaken(text: impl Into<String>) -> Wrong {
-    Wrong::Ended(Ended::failed(text))
+fn mistaken(text: impl Into<String>) -> ConfigsError {
+    ConfigsError::Ended(Ended::failed(text))
 }
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     act(&arguments).await.map_err(|wrong| match wrong {
-        Wrong::Ended(ended) => ended,
-        Wrong::Unforeseen(reason) => Ended::failed(format!(
+        ConfigsError::Ended(ended) => ended,
+        ConfigsError::Unforeseen(reason) => Ended::failed(format!(
             "Error while executing config command with args '{}'\n{reason}",
             arguments.join(" ")
         )),
     })
 }
 
-async fn act(arguments: &[String]) -> Result<(), Wrong> {
+async fn act(arguments: &[String]) -> Result<(), ConfigsError> {
     let options = Options::parse(include_str!("../help/configs.txt"), arguments)?;
     options.help_or_version(PURPOSE)?;
     let entities = Entities::read(&options)?;
@@ -64,7 +64,7 @@ async fn act(arguments: &[String]) -> Result<(), Wrong> {
     let entrance = Entrance::new(options.text("bootstrap-server")?, options.text("bootstrap-controller")?);
     let entrance = entrance.map_err(|wrong| options.usage(wrong))?;
     let config = options.text("command-config")?;
-    let mut client = connect(&entrance, config).map_err(|ended| Wrong::Unforeseen(ended.into_text()))?;
+    let mut client = connect(&entrance, config).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
     if options.has("alter") {
         alter::run(&mut client, &options, &entities).await
     } else {

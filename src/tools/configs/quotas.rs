@@ -5,7 +5,7 @@
 
 use crate::tools::configs::alter::Changes;
 use crate::tools::configs::entities::{CLIENTS, Entities, IPS, USERS};
-use crate::tools::configs::{Wrong, mistaken};
+use crate::tools::configs::{ConfigsError, mistaken};
 use crate::tools::{java_order, say};
 use ottla_base::config::value::java_double;
 use ottla_remote::client::failure::Failure;
@@ -36,7 +36,7 @@ fn in_protocol(kind: &str) -> &'static str {
 }
 
 /// Prints one line for each entity that has quotas and matches the command line.
-pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wrong> {
+pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), ConfigsError> {
     let mut entries = find(client, entities).await?;
     java_order::sort_quotas(&mut entries);
     for entry in entries {
@@ -62,7 +62,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wr
 
 /// Fetches the quotas of the entities. The filter is strict: asking for a user does not return the quotas of that user
 /// combined with a client id.
-async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>, Wrong> {
+async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>, ConfigsError> {
     if entities.names.len() > entities.types.len() {
         return Err(mistaken("More entity names specified than entity types"));
     }
@@ -88,7 +88,7 @@ async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>
 }
 
 /// Like `alter`, but accepts only `connection_creation_rate`, the one quota that addresses have.
-pub async fn alter_ip(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
+pub async fn alter_ip(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
     let all = changes.added.keys().chain(&changes.deleted);
     let unknown: Vec<&str> = all
         .map(String::as_str)
@@ -104,7 +104,7 @@ pub async fn alter_ip(client: &mut Client, entities: &Entities, changes: &Change
 }
 
 /// Sets and removes quotas. Removing a quota that is not set is an error, so the current ones are fetched first.
-pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
+pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
     let old = find(client, entities).await?.into_iter().next().unwrap_or_default();
     let unknown = changes
         .deleted

@@ -2,7 +2,7 @@
 
 use crate::tools::configs::alter::Changes;
 use crate::tools::configs::entities::{CLIENTS, Entities, USERS};
-use crate::tools::configs::{Wrong, mistaken, quotas};
+use crate::tools::configs::{ConfigsError, mistaken, quotas};
 use crate::tools::scram_users::USUAL_ITERATIONS;
 use crate::tools::{say, scram_users, thrown};
 use ottla_decisions::auth::scram::Mechanism;
@@ -24,7 +24,7 @@ const LEAST_ITERATIONS: i32 = 4096;
 
 /// Prints the mechanisms and iterations of users' SCRAM credentials. Prints nothing for clients and for the default
 /// user, which have none.
-pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wrong> {
+pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), ConfigsError> {
     if entities.has(CLIENTS) || entities.names.iter().any(String::is_empty) {
         return Ok(());
     }
@@ -55,7 +55,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Wr
 }
 
 /// Changes either quotas or SCRAM credentials. One command cannot change both.
-pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
+pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
     check(entities, changes)?;
     let quota = |key: &String| QUOTAS.contains(&key.as_str());
     if changes.added.keys().any(quota) || changes.deleted.iter().any(quota) {
@@ -67,7 +67,7 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
 
 /// Checks that all keys are quotas, or that all are SCRAM mechanisms of a named user. `Set` and `ArrayBuffer` in the
 /// messages are the names of Scala's collections, which Kafka's tool prints.
-fn check(entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
+fn check(entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
     let quota = |key: &str| QUOTAS.contains(&key);
     let scram = |key: &str| Mechanism::from_name(key).is_some();
     let of_client = entities.has(CLIENTS);
@@ -125,7 +125,7 @@ fn check(entities: &Entities, changes: &Changes) -> Result<(), Wrong> {
 }
 
 /// Sets and deletes a user's SCRAM credentials with one request. The keys in `changes` are the names of mechanisms.
-async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -> Result<(), Wrong> {
+async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -> Result<(), ConfigsError> {
     let deletions = changes.deleted.iter().filter_map(|key| Mechanism::from_name(key));
     let deletions = deletions.map(|mechanism| ScramCredentialDeletion {
         name: user.into(),
@@ -146,7 +146,7 @@ async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -
 
 /// Reads credentials like `iterations=8192,password=secret`. The iterations may be left out or be -1 for the default.
 /// Everything after `password=` is the password.
-fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCredentialUpsertion, Wrong> {
+fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCredentialUpsertion, ConfigsError> {
     let invalid = || mistaken(format!("Invalid credential property {}={text}", mechanism.constant()));
     let (iterations, rest) = match text.strip_prefix("iterations=").and_then(|rest| rest.split_once(',')) {
         Some(("-1", rest)) => (USUAL_ITERATIONS, rest),
@@ -161,5 +161,5 @@ fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCreden
         )));
     }
     let upsertion = scram_users::upsertion(user, mechanism, password, iterations);
-    upsertion.map_err(|error| Wrong::Unforeseen(error.to_string()))
+    upsertion.map_err(|error| ConfigsError::Unforeseen(error.to_string()))
 }

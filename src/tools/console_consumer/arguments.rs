@@ -8,7 +8,7 @@ use crate::tools::{java_order, properties, say};
 use ottla_base::config::Properties;
 use ottla_base::system;
 use ottla_remote::client::consumer::Start;
-use ottla_remote::client::consumer::settings::Settings;
+use ottla_remote::client::consumer::settings::ConsumerSettings;
 use regex::Regex;
 use std::time::Duration;
 
@@ -61,8 +61,8 @@ impl ConsumerOptions {
         })
     }
 
-    pub fn settings(&self) -> Result<Settings, String> {
-        Settings::new(&self.servers, &self.properties)
+    pub fn settings(&self) -> Result<ConsumerSettings, String> {
+        ConsumerSettings::new(&self.servers, &self.properties)
     }
 }
 

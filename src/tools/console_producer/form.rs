@@ -9,7 +9,7 @@ use ottla_base::record::build::RecordHeader;
 use regex::Regex;
 
 /// The properties that tell how to split a line (`--reader-property`).
-pub struct Form {
+pub struct LineFormat {
     parses_key: bool,
     key_separator: String,
     parses_headers: bool,
@@ -32,8 +32,8 @@ pub struct Parts<'a> {
     pub headers: Vec<RecordHeader<'a>>,
 }
 
-impl Form {
-    pub fn new(given: &Properties) -> Result<Form, Ended> {
+impl LineFormat {
+    pub fn new(given: &Properties) -> Result<LineFormat, Ended> {
         let text = |key: &str, usual: &str| given.get(key).map_or(usual, String::as_str).to_owned();
         let flag = |key: &str| {
             given
@@ -41,7 +41,7 @@ impl Form {
                 .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
         };
         let headers_separator = text("headers.separator", ",");
-        let form = Form {
+        let form = LineFormat {
             parses_key: flag("parse.key"),
             key_separator: text("key.separator", "\t"),
             parses_headers: flag("parse.headers"),

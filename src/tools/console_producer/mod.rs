@@ -6,7 +6,7 @@
 mod form;
 mod lines;
 
-use crate::tools::console_producer::form::{Form, Parts};
+use crate::tools::console_producer::form::{LineFormat, Parts};
 use crate::tools::console_producer::lines::Lines;
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -16,7 +16,7 @@ use ottla_base::config::Properties;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_remote::client::failure::Failure;
-use ottla_remote::client::producer::settings::Settings;
+use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
 use std::io;
 use std::io::{BufReader, IsTerminal, Write};
@@ -65,7 +65,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         // Java's exception for an unknown class contains nothing but its name.
         return Err(Ended::failed(reader));
     }
-    let form = Form::new(&reader_properties(&options)?)?;
+    let form = LineFormat::new(&reader_properties(&options)?)?;
     let settings = settings(&options)?;
     let lines = Lines::new(
         BufReader::with_capacity(BUFFER, io::stdin()),
@@ -94,7 +94,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 /// Sends each line as a record. With `last_failure` (`--sync`), waits for each record and stops at the first failure.
 async fn send_all(
     mut lines: Lines<BufReader<io::Stdin>>,
-    form: &Form,
+    form: &LineFormat,
     topic: &str,
     producer: &Producer,
     last_failure: Option<&Arc<Mutex<Option<Failure>>>>,
@@ -187,7 +187,7 @@ fn reader_properties(options: &Options) -> Result<Properties, Ended> {
 
 /// Builds the producer's settings. Options like `--batch-size` win over `--command-property`, which wins over the file
 /// in `--command-config`.
-fn settings(options: &Options) -> Result<Settings, Ended> {
+fn settings(options: &Options) -> Result<ProducerSettings, Ended> {
     let file = named(options, "producer.config", "command-config");
     let words = named(options, "producer-property", "command-property");
     let mut given = properties::given(options, file, words)?;
@@ -205,7 +205,7 @@ fn settings(options: &Options) -> Result<Settings, Ended> {
         properties::merge(&mut given, key, options, option, usual)?;
     }
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
-    Settings::new(servers, &given).map_err(Ended::failed)
+    ProducerSettings::new(servers, &given).map_err(Ended::failed)
 }
 
 /// Packs the sizes of key and value into the record's mark, for the error message if the record is lost. Each size is

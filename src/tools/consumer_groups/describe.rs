@@ -1,6 +1,6 @@
 //! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups.
 
-use crate::tools::consumer_groups::members::{Group, Member, Wrong};
+use crate::tools::consumer_groups::members::{DescribeGroupError, Group, Member};
 use crate::tools::consumer_groups::{error, failed, meant, members, thrown, wrapped};
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -22,8 +22,8 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let mut groups = BTreeMap::new();
     for id in meant(client, options).await? {
         let group = members::describe(client, &id).await.map_err(|wrong| match wrong {
-            Wrong::Refused(failure) => thrown(failure),
-            Wrong::NoConsumers(text) => failed(format_args!("java.lang.IllegalArgumentException: {text}")),
+            DescribeGroupError::Refused(failure) => thrown(failure),
+            DescribeGroupError::NoConsumers(text) => failed(format_args!("java.lang.IllegalArgumentException: {text}")),
         })?;
         groups.insert(id, group);
     }

@@ -46,21 +46,21 @@ pub struct Member {
 }
 
 /// Why a group cannot be described: an error of its coordinator, or it is not a consumer group.
-pub enum Wrong {
+pub enum DescribeGroupError {
     /// The coordinator returned an error, or could not be reached.
     Refused(Failure),
     /// The group has another protocol type, as those of Kafka Connect do. Contains the message.
     NoConsumers(String),
 }
 
-impl From<Failure> for Wrong {
-    fn from(failure: Failure) -> Wrong {
-        Wrong::Refused(failure)
+impl From<Failure> for DescribeGroupError {
+    fn from(failure: Failure) -> DescribeGroupError {
+        DescribeGroupError::Refused(failure)
     }
 }
 
 /// Describes a group whose protocol is not known yet: first with ConsumerGroupDescribe, then with DescribeGroups.
-pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Wrong> {
+pub async fn describe(client: &mut Client, id: &str) -> Result<Group, DescribeGroupError> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![id.into()],
         include_authorized_operations: false,
@@ -125,7 +125,7 @@ fn partitions(assignment: &described::Assignment) -> BTreeSet<TopicPartition> {
 }
 
 /// Describes a group with DescribeGroups. If that fails, `told` replaces its error message.
-async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> Result<Group, Wrong> {
+async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> Result<Group, DescribeGroupError> {
     let request = DescribeGroupsRequest {
         groups: vec![id.into()],
         include_authorized_operations: false,
@@ -140,7 +140,7 @@ async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> 
     Failure::check(group.error_code, told.or(group.error_message.as_deref()))?;
     if !PROTOCOL_TYPES.contains(&group.protocol_type.as_str()) {
         let kind = &group.protocol_type;
-        return Err(Wrong::NoConsumers(format!(
+        return Err(DescribeGroupError::NoConsumers(format!(
             "GroupId {id} is not a consumer group ({kind})."
         )));
     }

@@ -3,7 +3,7 @@
 //! For each group, `scope` selects the partitions and `target` computes their new offsets. They are committed only with
 //! `--execute`; otherwise they are just printed. Groups with active members are refused.
 
-use crate::tools::consumer_groups::members::Wrong;
+use crate::tools::consumer_groups::members::DescribeGroupError;
 use crate::tools::consumer_groups::{arguments, error, failed, meant, members, time, wrapped};
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
@@ -74,9 +74,9 @@ fn number(options: &Options, name: &str) -> Result<Option<i64>, Ended> {
 async fn state(client: &mut Client, id: &str) -> Result<Option<String>, Ended> {
     match members::describe(client, id).await {
         Ok(group) => Ok(Some(group.state)),
-        Err(Wrong::Refused(failure)) if failure.code == ErrorCode::GroupIdNotFound => Ok(None),
-        Err(Wrong::Refused(failure)) => Err(wrapped(failure)),
-        Err(Wrong::NoConsumers(text)) => {
+        Err(DescribeGroupError::Refused(failure)) if failure.code == ErrorCode::GroupIdNotFound => Ok(None),
+        Err(DescribeGroupError::Refused(failure)) => Err(wrapped(failure)),
+        Err(DescribeGroupError::NoConsumers(text)) => {
             let cause = "java.util.concurrent.ExecutionException: java.lang.IllegalArgumentException";
             Err(failed(format_args!("{cause}: {text}")))
         }

@@ -3,7 +3,7 @@
 //! The file may be damaged or still being written, so it is read batch by batch, and a wrong checksum is printed as
 //! `isvalid: false` instead of ending the dump.
 
-use crate::tools::declared::Declared;
+use crate::tools::declared::MessageDeclaration;
 use crate::tools::dump_log::decoder::Decoder;
 use crate::tools::dump_log::{Output, Problem};
 use crate::tools::ended::Ended;
@@ -248,7 +248,7 @@ fn metadata(batch: &Batch<'_>, record: &Record<'_>) -> String {
 /// Describes a control record: a transaction marker, or one of KRaft's records.
 fn control(batch: &Batch<'_>, record: &Record<'_>) -> String {
     let message = |label: &str, name: &str| {
-        let declared = Declared::find(declarations::CONTROL, |known, _| known == name);
+        let declared = MessageDeclaration::find(declarations::CONTROL, |known, _| known == name);
         let value = Bytes::copy_from_slice(record.value.unwrap_or_default());
         let json = declared.and_then(|declared| declared.json(value, 0).ok());
         json.map(|json| format!(" {label} {json}")).unwrap_or_default()

@@ -1,6 +1,6 @@
 //! Decodes the keys and values of records, especially those of internal topics.
 
-use crate::tools::declared::Declared;
+use crate::tools::declared::MessageDeclaration;
 use crate::tools::ended::Ended;
 use crate::tools::internal;
 use crate::tools::internal::Internal;
@@ -157,7 +157,7 @@ fn show_members(group: &mut Json, bytes: Option<&[u8]>, version: i16) {
 /// one, because versions only add fields at the end.
 fn between_members(name: &str, bytes: &Bytes) -> Option<Json> {
     let version = i16::from_be_bytes(*bytes.first_chunk::<2>()?);
-    let declared = Declared::find(declarations::CONSUMER, |known, _| known == name)?;
+    let declared = MessageDeclaration::find(declarations::CONSUMER, |known, _| known == name)?;
     let version = version.min(ConsumerProtocolAssignment::LAST_VERSION);
     declared.json(bytes.slice(2..), version).ok()
 }
@@ -176,7 +176,7 @@ fn metadata(record: &Record<'_>) -> String {
         }
         let (kind, version) = (number("type")?, number("version")?);
         let (kind, version) = (kind as i16, version as i16);
-        let declared = Declared::find(declarations::METADATA, |_, key| key == Some(kind));
+        let declared = MessageDeclaration::find(declarations::METADATA, |_, key| key == Some(kind));
         let declared = declared.ok_or_else(|| format!("Unknown metadata id {kind}"))?;
         let data = declared.json(reader.rest(), version);
         let data = data.map_err(|_| format!("Failed to deserialize record with type {kind}"))?;

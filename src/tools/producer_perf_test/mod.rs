@@ -17,7 +17,7 @@ use ottla_base::config::Properties;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::types::Uuid;
-use ottla_remote::client::producer::settings::Settings;
+use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
 use std::sync::Arc;
 
@@ -182,7 +182,7 @@ fn by_chance() -> Uuid {
 
 /// Builds the producer's settings. It is transactional if it has a transactional id, which `--transaction-duration-ms`
 /// makes up if none is given.
-fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
+fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
     let either = |old, new| {
         if arguments.has(old) {
             say(format_args!(
@@ -215,5 +215,5 @@ fn settings(arguments: &Arguments) -> Result<Settings, Ended> {
     client_id.or_insert_with(|| "perf-producer-client".to_owned());
     let listed = given.get("bootstrap.servers").cloned().unwrap_or_default();
     let servers = arguments.text("--bootstrap-server").unwrap_or(&listed);
-    Settings::new(servers, &given).map_err(Ended::failed)
+    ProducerSettings::new(servers, &given).map_err(Ended::failed)
 }

@@ -2,17 +2,17 @@
 
 use crate::tools::options::Options;
 use crate::tools::reassign_partitions::execute::patience;
-use crate::tools::reassign_partitions::plan::{Dirs, Plan};
-use crate::tools::reassign_partitions::{Wrong, dirs, joined, moves, plural, throttles};
+use crate::tools::reassign_partitions::plan::{Dirs, ReassignmentPlan};
+use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, plural, throttles};
 use crate::tools::{say, say_on};
 use ottla_remote::client::Client;
 use std::collections::BTreeMap;
 
 /// Cancels the moves between brokers and between log dirs that the plan in `text` lists. Then removes the throttles,
 /// unless `--preserve-throttles` is given.
-pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), Wrong> {
+pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), ReassignmentError> {
     let patience = patience(options)?;
-    let plan = Plan::read(text)?;
+    let plan = ReassignmentPlan::read(text)?;
     let moving = moves::current(client).await?;
     let mut ended = BTreeMap::new();
     for (partition, _) in &plan.partitions {
@@ -27,7 +27,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         let refused = moves::alter(client, &ended, true).await?;
         if !refused.is_empty() {
             let (count, lines) = (plural(refused.len()), moves::lines(&refused));
-            return Err(Wrong::Told(format!(
+            return Err(ReassignmentError::Told(format!(
                 "Error cancelling partition reassignment{count} for:{lines}"
             )));
         }

@@ -4,7 +4,7 @@
 //! other log dir catches up and then replaces it.
 
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
-use crate::tools::reassign_partitions::{Replica, Wrong, joined, plural};
+use crate::tools::reassign_partitions::{ReassignmentError, Replica, joined, plural};
 use crate::tools::say;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
@@ -94,7 +94,11 @@ pub async fn current(client: &mut Client, assignment: &Assignment) -> Result<Dir
 }
 
 /// Moves replicas to other log dirs. Retries for replicas that are not on their broker yet, until the time limit.
-pub async fn move_replicas(client: &mut Client, mut pending: Dirs, patience: Duration) -> Result<(), Wrong> {
+pub async fn move_replicas(
+    client: &mut Client,
+    mut pending: Dirs,
+    patience: Duration,
+) -> Result<(), ReassignmentError> {
     let until = Instant::now() + patience;
     loop {
         for replica in start(client, &pending).await? {
@@ -110,7 +114,7 @@ pub async fn move_replicas(client: &mut Client, mut pending: Dirs, patience: Dur
             return Ok(());
         }
         if Instant::now() >= until {
-            return Err(Wrong::Told(format!(
+            return Err(ReassignmentError::Told(format!(
                 "Timed out before log directory move{} could be started for: {}",
                 plural(pending.len()),
                 joined(pending.keys())
@@ -121,7 +125,7 @@ pub async fn move_replicas(client: &mut Client, mut pending: Dirs, patience: Dur
 }
 
 /// Starts moves between log dirs. Returns the replicas that are moving now.
-async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, Wrong> {
+async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, ReassignmentError> {
     let mut started = BTreeSet::new();
     let brokers: BTreeSet<NodeId> = wanted.keys().map(|replica| replica.broker).collect();
     for broker in brokers {
@@ -152,7 +156,7 @@ async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, 
                     }
                     // The replica is not on this broker yet. The caller tries again.
                     ErrorCode::ReplicaNotAvailable => {}
-                    _ => return Err(Wrong::Error(format!("Failed to alter dir for {replica}"))),
+                    _ => return Err(ReassignmentError::Error(format!("Failed to alter dir for {replica}"))),
                 }
             }
         }

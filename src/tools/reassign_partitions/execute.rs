@@ -1,8 +1,8 @@
 //! `kafka-reassign-partitions --execute`: starts reassignments.
 
 use crate::tools::options::Options;
-use crate::tools::reassign_partitions::plan::{Assignment, Plan};
-use crate::tools::reassign_partitions::{Wrong, dirs, joined, moves, plan, plural, throttles};
+use crate::tools::reassign_partitions::plan::{Assignment, ReassignmentPlan};
+use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, plan, plural, throttles};
 use crate::tools::{java_order, say};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
@@ -22,17 +22,17 @@ const USUAL_PATIENCE: u64 = 10_000;
 
 /// Starts the plan in `text`, and prints the current assignment for a rollback. Throttles are set before the moves
 /// begin, so that nothing is copied at full speed. Does not wait for the moves to complete.
-pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), Wrong> {
+pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), ReassignmentError> {
     let rate = options.parsed::<i64>("throttle")?.filter(|rate| *rate >= 0);
     let dirs_rate = options
         .parsed::<i64>("replica-alter-log-dirs-throttle")?
         .filter(|rate| *rate >= 0);
     let patience = patience(options)?;
-    let plan = Plan::read(text)?;
+    let plan = ReassignmentPlan::read(text)?;
     let wanted = plan.assignment()?;
     let moving = moves::current(client).await?;
     if !moving.is_empty() && !options.has("additional") {
-        return Err(Wrong::Told(EXISTING.to_owned()));
+        return Err(ReassignmentError::Told(EXISTING.to_owned()));
     }
     check_brokers(client, &wanted).await?;
     let current = current(client, &wanted).await?;
@@ -57,7 +57,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     let allowed = !options.has("disallow-replication-factor-change");
     let refused = moves::alter(client, &targets.collect(), allowed).await?;
     if !refused.is_empty() {
-        return Err(Wrong::Told(format!(
+        return Err(ReassignmentError::Told(format!(
             "Error reassigning partition(s):{}",
             moves::lines(&refused)
         )));
@@ -76,17 +76,17 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
 }
 
 /// Time limit for starting all moves between log dirs.
-pub fn patience(options: &Options) -> Result<Duration, Wrong> {
+pub fn patience(options: &Options) -> Result<Duration, ReassignmentError> {
     let milliseconds = options.parsed("timeout")?.unwrap_or(USUAL_PATIENCE);
     Ok(Duration::from_millis(milliseconds))
 }
 
 /// Fails if the plan names a broker that the cluster does not list at the moment.
-async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), Wrong> {
+async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), ReassignmentError> {
     let known = client.brokers("listNodes").await?;
     let brokers: BTreeSet<NodeId> = wanted.values().flatten().copied().collect();
     match brokers.iter().find(|broker| !known.iter().any(|(id, _)| id == *broker)) {
-        Some(unknown) => Err(Wrong::Error(format!("Unknown broker id {unknown}"))),
+        Some(unknown) => Err(ReassignmentError::Error(format!("Unknown broker id {unknown}"))),
         None => Ok(()),
     }
 }

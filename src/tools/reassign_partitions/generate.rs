@@ -2,7 +2,7 @@
 
 use crate::tools::options::Options;
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
-use crate::tools::reassign_partitions::{Wrong, dirs, moves, plan};
+use crate::tools::reassign_partitions::{ReassignmentError, dirs, moves, plan};
 use crate::tools::say;
 use ottla_base::json::Json;
 use ottla_base::system;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// Prints the current assignment of the topics in `text`, and a new one on the brokers in `--broker-list`. Nothing is
 /// changed in the cluster.
-pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), Wrong> {
+pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), ReassignmentError> {
     let list = options.text("broker-list")?.unwrap_or_default();
     let number = |id: &str| id.parse().map_err(|_| format!("For input string: \"{id}\""));
     let wanted: Vec<NodeId> = list
@@ -24,7 +24,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         .collect::<Result<_, _>>()?;
     let twice = plan::twice(&wanted);
     if !twice.is_empty() {
-        return Err(Wrong::Error(format!(
+        return Err(ReassignmentError::Error(format!(
             "Broker list contains duplicate entries: {twice:?}"
         )));
     }
@@ -32,7 +32,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     let twice = plan::twice(&topics);
     if !twice.is_empty() {
         let twice = twice.join(", ");
-        return Err(Wrong::Error(format!(
+        return Err(ReassignmentError::Error(format!(
             "List of topics to reassign contains duplicate entries: [{twice}]"
         )));
     }
@@ -64,7 +64,11 @@ fn topics(text: &str) -> Result<Vec<String>, String> {
 
 /// Returns those of the `wanted` brokers that the cluster lists, with their racks. With `with_racks`, either all of
 /// them or none must have a rack.
-async fn usable(client: &mut Client, wanted: &[NodeId], with_racks: bool) -> Result<Vec<UsableBroker>, Wrong> {
+async fn usable(
+    client: &mut Client,
+    wanted: &[NodeId],
+    with_racks: bool,
+) -> Result<Vec<UsableBroker>, ReassignmentError> {
     let cluster = client.cluster(false).await?;
     let brokers = cluster
         .brokers
@@ -78,7 +82,7 @@ async fn usable(client: &mut Client, wanted: &[NodeId], with_racks: bool) -> Res
     let brokers: Vec<UsableBroker> = brokers.collect();
     let rackless = brokers.iter().filter(|broker| broker.rack.is_none()).count();
     if with_racks && rackless != 0 && rackless != brokers.len() {
-        Err(Wrong::Error("Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without \
+        Err(ReassignmentError::Error("Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without \
     rack information.".to_owned()))
     } else {
         Ok(brokers)

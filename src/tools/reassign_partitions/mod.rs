@@ -23,28 +23,28 @@ use ottla_remote::client::partitions::TopicPartition;
 use std::fmt::Display;
 
 /// Why the tool ends early.
-enum Wrong {
+enum ReassignmentError {
     /// An expected error, printed as it is.
     Told(String),
     /// Another error, printed after `Error:`.
     Error(String),
 }
 
-impl From<Failure> for Wrong {
-    fn from(failure: Failure) -> Wrong {
-        Wrong::Error(thrown::exception(&failure))
+impl From<Failure> for ReassignmentError {
+    fn from(failure: Failure) -> ReassignmentError {
+        ReassignmentError::Error(thrown::exception(&failure))
     }
 }
 
-impl From<Ended> for Wrong {
-    fn from(ended: Ended) -> Wrong {
-        Wrong::Error(ended.into_text())
+impl From<Ended> for ReassignmentError {
+    fn from(ended: Ended) -> ReassignmentError {
+        ReassignmentError::Error(ended.into_text())
     }
 }
 
-impl From<String> for Wrong {
-    fn from(text: String) -> Wrong {
-        Wrong::Error(text)
+impl From<String> for ReassignmentError {
+    fn from(text: String) -> ReassignmentError {
+        ReassignmentError::Error(text)
     }
 }
 
@@ -53,12 +53,12 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let options = Options::parse(include_str!("../help/reassign-partitions.txt"), &arguments)?;
     arguments::check(&options)?;
     act(&options).await.map_err(|wrong| match wrong {
-        Wrong::Told(text) => Ended::failed_openly(text),
-        Wrong::Error(text) => Ended::failed_openly(format!("Error: {text}")),
+        ReassignmentError::Told(text) => Ended::failed_openly(text),
+        ReassignmentError::Error(text) => Ended::failed_openly(format!("Error: {text}")),
     })
 }
 
-async fn act(options: &Options) -> Result<(), Wrong> {
+async fn act(options: &Options) -> Result<(), ReassignmentError> {
     let entrance = match options.text("bootstrap-controller")? {
         Some(controllers) => Entrance::Controllers(controllers),
         None => Entrance::Brokers(options.text("bootstrap-server")?.unwrap_or_default()),

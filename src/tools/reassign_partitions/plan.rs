@@ -21,7 +21,7 @@ pub type Assignment = BTreeMap<TopicPartition, Vec<NodeId>>;
 pub type Dirs = BTreeMap<Replica, String>;
 
 /// A plan, as read from a file.
-pub struct Plan {
+pub struct ReassignmentPlan {
     /// In the order of the file. A partition may occur twice, which `assignment` refuses.
     pub partitions: Vec<(TopicPartition, Vec<NodeId>)>,
     /// The wanted log dirs. Replicas whose log dir is `any` are not included.
@@ -36,13 +36,13 @@ pub fn check_version(json: &Json) -> Result<(), String> {
     }
 }
 
-impl Plan {
+impl ReassignmentPlan {
     /// Parses a plan, and checks only its form. `--verify` and `--cancel` use it as it is, while `--execute` also calls
     /// `assignment`.
-    pub fn read(text: &str) -> Result<Plan, String> {
+    pub fn read(text: &str) -> Result<ReassignmentPlan, String> {
         let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
         check_version(&json)?;
-        let mut plan = Plan {
+        let mut plan = ReassignmentPlan {
             partitions: Vec::new(),
             dirs: Dirs::new(),
         };
@@ -118,7 +118,7 @@ pub fn twice<T: Ord + Clone>(items: &[T]) -> Vec<T> {
     twice.map(|(item, _)| item.clone()).collect()
 }
 
-/// Formats a plan that `Plan::read` accepts.
+/// Formats a plan that `ReassignmentPlan::read` accepts.
 pub fn written(assignment: &Assignment, dirs: &Dirs) -> Json {
     let partitions = assignment.iter().map(|(partition, replicas)| {
         let dir = |broker: &NodeId| {

@@ -1,8 +1,8 @@
 //! `kafka-reassign-partitions --verify`: prints how far reassignments are, and removes the throttles once all are done.
 
 use crate::tools::reassign_partitions::dirs::ReplicaDirs;
-use crate::tools::reassign_partitions::plan::Plan;
-use crate::tools::reassign_partitions::{Replica, Wrong, dirs, joined, moves, throttles};
+use crate::tools::reassign_partitions::plan::ReassignmentPlan;
+use crate::tools::reassign_partitions::{ReassignmentError, Replica, dirs, joined, moves, throttles};
 use crate::tools::say;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints the state of each move in the plan in `text`, first between brokers and then between log dirs. Moves that are
 /// incomplete or went wrong are reported, but are no error.
-pub async fn run(client: &mut Client, text: &str, preserve_throttles: bool) -> Result<(), Wrong> {
-    let plan = Plan::read(text)?;
+pub async fn run(client: &mut Client, text: &str, preserve_throttles: bool) -> Result<(), ReassignmentError> {
+    let plan = ReassignmentPlan::read(text)?;
     let moving = moves::current(client).await?;
     let mut lines = "Status of partition reassignment:".to_owned();
     let targets: BTreeMap<&TopicPartition, &Vec<NodeId>> = plan

@@ -27,7 +27,7 @@ const MINUTE: i64 = 60_000;
 const USUAL_MINUTES: i64 = 15;
 
 /// Open transactions by producer id, with the partitions that they are open on.
-type Open = BTreeMap<i64, Vec<(TopicPartition, ProducerState)>>;
+type OpenTransactions = BTreeMap<i64, Vec<(TopicPartition, ProducerState)>>;
 
 /// Prints the hanging transactions of a topic or a broker. Nothing is aborted: the table has the values that the
 /// command `abort` needs.
@@ -94,8 +94,8 @@ async fn open(
     searched: &[TopicPartition],
     broker: Option<NodeId>,
     longest: i64,
-) -> Result<Open, Failure> {
-    let mut open = Open::new();
+) -> Result<OpenTransactions, Failure> {
+    let mut open = OpenTransactions::new();
     for partition in searched {
         for producer in producers(client, partition, broker).await? {
             let late = system::date().saturating_sub(producer.last_timestamp) > longest;
@@ -113,7 +113,7 @@ async fn open(
 /// itself.
 async fn unknown_to_coordinators(
     client: &mut Client,
-    open: Open,
+    open: OpenTransactions,
 ) -> Result<Vec<(TopicPartition, ProducerState)>, Ended> {
     let mut hanging = Vec::new();
     if open.is_empty() {

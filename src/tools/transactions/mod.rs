@@ -7,7 +7,7 @@ mod abort;
 mod hanging;
 mod producers;
 
-use crate::tools::commands::{Arguments, Wrong};
+use crate::tools::commands::{Arguments, NotRun};
 use crate::tools::ended::Ended;
 use crate::tools::{Entrance, connect, java_order, table};
 use ottla_base::error_code::ErrorCode;
@@ -40,7 +40,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let help = include_str!("../help/transactions.txt");
     let arguments = Arguments::parse(help, &arguments, &NUMBERS).map_err(|wrong| match wrong {
         // Kafka's tool prints the help to standard output, but exits with an error code.
-        Wrong::Help(help) => Ended::failed_openly(help.trim_end()),
+        NotRun::Help(help) => Ended::failed_openly(help.trim_end()),
         wrong => wrong.into(),
     })?;
     let bootstrap = arguments.text("--bootstrap-server").unwrap_or_default();

@@ -4,7 +4,7 @@
 //! then checks everything (`Rules`) and writes the records.
 
 use crate::config::error::ConfigError;
-use crate::config::key::{Key, Kind};
+use crate::config::key::{Key, ValueType};
 use crate::config::values::Values;
 use crate::config::{BrokerConfig, LiveConfig, Properties, group, keys, topic, value};
 use crate::types::NodeId;
@@ -97,7 +97,7 @@ pub struct Change {
 }
 
 /// The name of a key and its new value. `None` removes the key.
-pub type Outcome = (String, Option<String>);
+pub type AlteredValue = (String, Option<String>);
 
 /// Refuses a request that names a key twice, or that lacks a value where one is needed.
 pub fn check_shape(changes: &[Change]) -> Result<(), ConfigError> {
@@ -183,7 +183,7 @@ fn broker_list(values: &Properties, change: &Change, text: &str) -> Result<Strin
     let Some(key) = keys::broker(name) else {
         return Err(ConfigError::Refused(format!("Unknown config name: {name}")));
     };
-    if key.kind != Kind::List {
+    if key.kind != ValueType::List {
         let operation = change.operation.name().to_lowercase();
         let text = format!("Config value {operation} is not allowed for config key: {name}");
         return Err(ConfigError::Refused(text));
@@ -222,7 +222,7 @@ fn edit_list(old: Option<&str>, operation: Operation, text: &str) -> String {
 
 /// Applies changes to the stored values. Values of brokers are written even if they stay the same, because that makes
 /// brokers read key files again.
-pub fn apply(kind: ResourceType, stored: &Properties, changes: &[Change]) -> Result<Vec<Outcome>, ConfigError> {
+pub fn apply(kind: ResourceType, stored: &Properties, changes: &[Change]) -> Result<Vec<AlteredValue>, ConfigError> {
     let mut outcomes = Vec::new();
     for change in changes {
         let old = stored.get(&change.name);
@@ -242,7 +242,7 @@ pub fn apply(kind: ResourceType, stored: &Properties, changes: &[Change]) -> Res
 /// The list after APPEND or SUBTRACT. If the key is not set, the change starts from its default.
 fn controller_list(kind: ResourceType, old: Option<&String>, change: &Change) -> Result<String, ConfigError> {
     let (name, operation) = (&change.name, change.operation);
-    match kind.key(name).filter(|key| key.kind == Kind::List) {
+    match kind.key(name).filter(|key| key.kind == ValueType::List) {
         Some(key) => {
             let old = old.map(String::as_str).or(key.default_text());
             Ok(edit_list(old, operation, change.value.as_deref().unwrap_or_default()))
@@ -256,7 +256,7 @@ fn controller_list(kind: ResourceType, old: Option<&String>, change: &Change) ->
 
 /// Applies a request that names all values (AlterConfigs): returns the values to set, and those to remove because they
 /// are missing.
-pub fn replace(kind: ResourceType, stored: &Properties, values: &Properties) -> (Vec<Outcome>, Vec<Outcome>) {
+pub fn replace(kind: ResourceType, stored: &Properties, values: &Properties) -> (Vec<AlteredValue>, Vec<AlteredValue>) {
     let changed = |(name, text): &(&String, &String)| stored.get(*name) != Some(*text) || kind == ResourceType::Broker;
     let set = values
         .iter()
@@ -286,7 +286,7 @@ impl Rules<'_> {
         kind: ResourceType,
         resource: &str,
         stored: &Properties,
-        outcomes: &[Outcome],
+        outcomes: &[AlteredValue],
     ) -> Result<(), ConfigError> {
         let mut values = stored.clone();
         for (name, value) in outcomes {
@@ -456,7 +456,7 @@ mod tests {
         BrokerConfig::from_properties(&Properties::new()).expect("defaults")
     }
 
-    fn outcome(name: &str, value: Option<&str>) -> Outcome {
+    fn outcome(name: &str, value: Option<&str>) -> AlteredValue {
         (name.to_owned(), value.map(str::to_owned))
     }
 

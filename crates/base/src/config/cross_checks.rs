@@ -2,7 +2,7 @@
 
 use crate::config::broker::BrokerConfig;
 use crate::config::error::ConfigError;
-use crate::config::key::Kind;
+use crate::config::key::ValueType;
 use crate::config::{group, keys, listener, topic, voters};
 use std::collections::BTreeSet;
 
@@ -326,7 +326,7 @@ fn classes_of_listeners(config: &BrokerConfig) -> Checked {
             // The key may also contain the name of a SASL mechanism.
             let of_mechanism = || keys::broker(name.split_once('.')?.1);
             let key = keys::broker(name).or_else(of_mechanism);
-            if let Some(key) = key.filter(|key| key.kind == Kind::Class) {
+            if let Some(key) = key.filter(|key| key.kind == ValueType::Class) {
                 key.parse(text)?;
             }
         }

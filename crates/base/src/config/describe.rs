@@ -5,7 +5,7 @@
 //! that is in force as the source, and lists all of them as synonyms (KIP-226).
 
 use crate::config::error::ConfigError;
-use crate::config::key::{Key, Kind};
+use crate::config::key::{Key, ValueType};
 use crate::config::values::Values;
 use crate::config::{LiveConfig, Properties, group, keys, live, topic};
 use std::collections::HashSet;
@@ -52,7 +52,7 @@ pub struct Entry {
     /// All places where the value is set, sorted by precedence. The first one is in force.
     pub synonyms: Vec<Synonym>,
     /// `None` for an unknown key.
-    pub kind: Option<Kind>,
+    pub kind: Option<ValueType>,
     pub documentation: Option<&'static str>,
 }
 

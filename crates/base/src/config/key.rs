@@ -7,7 +7,7 @@ use crate::config::value::Value;
 /// A configuration key.
 pub struct Key {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: ValueType,
     pub default: Default,
     pub check: Check,
     pub importance: Importance,
@@ -19,7 +19,7 @@ pub struct Key {
 /// Type of a key, with the numbers from DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub enum Kind {
+pub enum ValueType {
     Boolean = 1,
     String = 2,
     Int = 3,
@@ -75,7 +75,7 @@ impl Key {
 
     /// Whether the value must be hidden in responses and messages.
     pub fn is_sensitive(&self) -> bool {
-        self.kind == Kind::Password
+        self.kind == ValueType::Password
     }
 
     /// Whether the key can be changed at run time.
@@ -130,7 +130,7 @@ macro_rules! keys {
             use $crate::config::key::Origin::*;
             &[$($crate::config::key::Key {
                 name: $name,
-                kind: $crate::config::key::Kind::$kind,
+                kind: $crate::config::key::ValueType::$kind,
                 default: $crate::config::key::keys!(@default $default),
                 check: $check,
                 importance: $crate::config::key::Importance::$importance,

@@ -12,7 +12,7 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// The supported providers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ProviderKind {
     /// Reads keys of a properties file.
     File,
     /// Reads files of a directory. The file name is the key, and the content is the value.
@@ -21,12 +21,12 @@ pub enum Kind {
     Environment,
 }
 
-impl Kind {
-    fn of_class(class: &str) -> Option<Kind> {
+impl ProviderKind {
+    fn of_class(class: &str) -> Option<ProviderKind> {
         match class.strip_prefix(PACKAGE)? {
-            "FileConfigProvider" => Some(Kind::File),
-            "DirectoryConfigProvider" => Some(Kind::Directory),
-            "EnvVarConfigProvider" => Some(Kind::Environment),
+            "FileConfigProvider" => Some(ProviderKind::File),
+            "DirectoryConfigProvider" => Some(ProviderKind::Directory),
+            "EnvVarConfigProvider" => Some(ProviderKind::Environment),
             _ => None,
         }
     }
@@ -41,14 +41,14 @@ pub trait Provider {
 /// Replaces all variables that a provider knows. `open` creates a provider from its parameters.
 pub fn expand(
     given: &Properties,
-    open: impl Fn(Kind, &Properties) -> Result<Box<dyn Provider>, String>,
+    open: impl Fn(ProviderKind, &Properties) -> Result<Box<dyn Provider>, String>,
 ) -> Result<Properties, ConfigError> {
     let mut providers = BTreeMap::new();
     let names = given.get("config.providers").map_or("", String::as_str);
     for name in names.split(',').filter(|name| !name.is_empty()) {
         let key = format!("config.providers.{name}.class");
         let Some(class) = given.get(&key) else { continue };
-        let kind = Kind::of_class(class).ok_or_else(|| {
+        let kind = ProviderKind::of_class(class).ok_or_else(|| {
             let known = "Could not load config provider class: there are File-, Directory- and EnvVarConfigProvider of";
             ConfigError::value(&key, class, &format!("{known} {}", PACKAGE.trim_end_matches('.')))
         })?;
@@ -155,10 +155,10 @@ mod tests {
             ("config.providers.a.param.allowed.paths", "/x"),
             ("key", text),
         ]);
-        let open = |kind: Kind, parameters: &Properties| {
+        let open = |kind: ProviderKind, parameters: &Properties| {
             assert_eq!(
                 (kind, parameters),
-                (Kind::File, &properties(&[("allowed.paths", "/x")]))
+                (ProviderKind::File, &properties(&[("allowed.paths", "/x")]))
             );
             Ok(Box::new(Echo) as Box<dyn Provider>)
         };

@@ -5,7 +5,7 @@ use crate::config::listener::{SecurityProtocol, listener_key};
 use crate::config::value::Value;
 use crate::config::{BrokerConfig, ConfigError, Properties, keys};
 use crate::system;
-use crate::tls::{ClientAuth, ListenerTls, Rules, Secured, Security, Settings, Store, Way};
+use crate::tls::{ClientAuth, ListenerAccess, ListenerTls, Rules, Secured, Security, Store, TlsSettings};
 use std::sync::Arc;
 
 /// Supported values of `ssl.engine.factory.class`. The second one also logs the names in client certificates.
@@ -21,17 +21,17 @@ impl BrokerConfig {
     }
 
     /// How to connect to other brokers.
-    pub fn way_to_brokers(&self) -> Way {
+    pub fn way_to_brokers(&self) -> ListenerAccess {
         self.way(&self.inter_broker_listener)
     }
 
     /// How to connect to controllers: with the settings of the first listener in `controller.listener.names`.
-    pub fn way_to_controllers(&self) -> Way {
+    pub fn way_to_controllers(&self) -> ListenerAccess {
         self.way(self.controller_listener_names().first().map_or("", String::as_str))
     }
 
-    fn way(&self, listener: &str) -> Way {
-        Way {
+    fn way(&self, listener: &str) -> ListenerAccess {
+        ListenerAccess {
             stores: self.tls.clone(),
             listener: listener.to_owned(),
             secure: self.protocols.get(listener).is_some_and(|protocol| protocol.uses_tls()),
@@ -104,7 +104,7 @@ pub fn client_security(given: &Properties) -> Result<Security, String> {
 }
 
 /// The `ssl.*` settings of a client. The keys have the same types and defaults as those of a broker.
-pub(super) fn client_settings(given: &Properties) -> Result<Settings, ConfigError> {
+pub(super) fn client_settings(given: &Properties) -> Result<TlsSettings, ConfigError> {
     settings(|name| match (given.get(name), keys::broker(name)) {
         (Some(text), Some(key)) => key.parse(text),
         (None, Some(key)) => key.default_value(),
@@ -113,7 +113,7 @@ pub(super) fn client_settings(given: &Properties) -> Result<Settings, ConfigErro
 }
 
 /// Collects all `ssl.*` keys through `value`. No file is read yet.
-fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<Settings, ConfigError> {
+fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<TlsSettings, ConfigError> {
     let text = |name: &str| Ok::<_, ConfigError>(value(name)?.as_text().map(str::to_owned));
     let list = |name: &str| Ok::<_, ConfigError>(value(name)?.as_list().to_vec());
     let is_true = |name: &str| Ok::<_, ConfigError>(value(name)? == Value::Boolean(true));
@@ -130,7 +130,7 @@ fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<Settin
     }
     let rules = text("ssl.principal.mapping.rules")?;
     let rules = Rules::parse(rules.as_deref().unwrap_or("DEFAULT"));
-    Ok(Settings {
+    Ok(TlsSettings {
         keystore: store("keystore")?,
         key: text("ssl.keystore.key")?,
         chain: text("ssl.keystore.certificate.chain")?,

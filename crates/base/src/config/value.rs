@@ -1,7 +1,7 @@
 //! A typed value. Parsing and formatting follow Java, so that the results are the same as in Kafka.
 
 use crate::config::error::ConfigError;
-use crate::config::key::{Key, Kind};
+use crate::config::key::{Key, ValueType};
 
 /// A value with its type.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,24 +24,24 @@ impl Value {
     pub fn parse(key: &Key, text: &str) -> Result<Value, ConfigError> {
         let trimmed = trim(text);
         let parsed = match key.kind {
-            Kind::Boolean => return boolean(key, text, trimmed),
-            Kind::String => Some(Value::String(trimmed.to_owned())),
+            ValueType::Boolean => return boolean(key, text, trimmed),
+            ValueType::String => Some(Value::String(trimmed.to_owned())),
             // An unknown class must be an error. Ignoring it could make the node less secure than its configuration
             // says.
-            Kind::Class if !trimmed.starts_with("org.apache.kafka.") => {
+            ValueType::Class if !trimmed.starts_with("org.apache.kafka.") => {
                 return Err(ConfigError::value(
                     key.name,
                     text,
                     &format!("Class {text} could not be found."),
                 ));
             }
-            Kind::Class => Some(Value::Class(trimmed.to_owned())),
-            Kind::Password => Some(Value::Password(trimmed.to_owned())),
-            Kind::List => Some(Value::List(distinct(list(trimmed)))),
-            Kind::Int => trimmed.parse().ok().map(Value::Int),
-            Kind::Short => trimmed.parse().ok().map(Value::Short),
-            Kind::Long => trimmed.parse().ok().map(Value::Long),
-            Kind::Double => double(trimmed).map(Value::Double),
+            ValueType::Class => Some(Value::Class(trimmed.to_owned())),
+            ValueType::Password => Some(Value::Password(trimmed.to_owned())),
+            ValueType::List => Some(Value::List(distinct(list(trimmed)))),
+            ValueType::Int => trimmed.parse().ok().map(Value::Int),
+            ValueType::Short => trimmed.parse().ok().map(Value::Short),
+            ValueType::Long => trimmed.parse().ok().map(Value::Long),
+            ValueType::Double => double(trimmed).map(Value::Double),
         };
         let type_name = format!("{:?}", key.kind).to_uppercase();
         parsed.ok_or_else(|| ConfigError::value(key.name, text, &format!("Not a number of type {type_name}")))

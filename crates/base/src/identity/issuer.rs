@@ -4,7 +4,7 @@ use crate::identity::jwt::{Bearer, Expected, Keys};
 use crate::identity::{jwt, text_in, web};
 use crate::locks::Mutex;
 use crate::system::{Instant, Next, Worker, may_take_long};
-use crate::tls::Settings;
+use crate::tls::TlsSettings;
 use crate::types::Timestamp;
 use std::fs;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub enum KeySource {
     /// The settings contain the trusted certificates for this URL.
     Web {
         url: String,
-        settings: Box<Settings>,
+        settings: Box<TlsSettings>,
         /// Age at which the cached keys are fetched again.
         refresh: Duration,
     },
@@ -41,11 +41,11 @@ impl std::fmt::Display for KeySource {
 /// An identity provider with its cached keys.
 pub struct Issuer {
     place: KeySource,
-    held: Mutex<Held>,
+    held: Mutex<CachedKeys>,
 }
 
 /// The cached keys, and the state of the request for new ones.
-struct Held {
+struct CachedKeys {
     keys: Arc<Keys>,
     /// Modification time of the file from which the keys were read.
     changed: Option<SystemTime>,
@@ -62,7 +62,7 @@ impl Issuer {
         let keys = place.read()?;
         Ok(Issuer {
             place,
-            held: Mutex::new(Held {
+            held: Mutex::new(CachedKeys {
                 keys: Arc::new(keys),
                 changed,
                 asked: Instant::now(),
@@ -164,7 +164,7 @@ impl KeySource {
     }
 }
 
-fn get(url: &str, settings: &Settings) -> Result<String, String> {
+fn get(url: &str, settings: &TlsSettings) -> Result<String, String> {
     match web::get(url, settings)? {
         web::HttpResponse { status: 200, text } => Ok(text),
         web::HttpResponse { status, .. } => Err(format!("http status: {status}")),

@@ -8,7 +8,7 @@ use crate::identity::{text_in, web};
 use crate::json::Json;
 use crate::system;
 use crate::system::Instant;
-use crate::tls::Settings;
+use crate::tls::TlsSettings;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ pub enum Retriever {
 pub struct Endpoint {
     pub url: String,
     /// Trusted certificates for the connection.
-    pub settings: Settings,
+    pub settings: TlsSettings,
     pub patience: Patience,
     /// Delay after the first failure. It doubles with each further one.
     pub backoff: Duration,
@@ -76,7 +76,7 @@ impl Retriever {
             }
             Retriever::Endpoint(endpoint) => {
                 let token = endpoint.ask_until_answered().and_then(|text| token_in(&text));
-                token.map_err(|reason| format!("{}: {reason}", place(&endpoint.url)))
+                token.map_err(|reason| format!("{}: {reason}", without_secrets(&endpoint.url)))
             }
         }
     }
@@ -101,7 +101,7 @@ fn unsecured(claims: &[(String, Json)], seconds: i64) -> Own {
 }
 
 /// Returns the URL without the parts that can contain secrets.
-fn place(url: &str) -> &str {
+fn without_secrets(url: &str) -> &str {
     let end = url.find(['?', '#']).unwrap_or(url.len());
     let shown = url.get(..end).unwrap_or_default();
     shown.rsplit_once('@').map_or(shown, |(_, shown)| shown)
@@ -130,7 +130,10 @@ impl Endpoint {
             if pause.is_zero() {
                 return Err(reason);
             }
-            warn!("no token yet from {}, which is asked again: {reason}", place(&self.url));
+            warn!(
+                "no token yet from {}, which is asked again: {reason}",
+                without_secrets(&self.url)
+            );
             system::pause(pause);
             backoff = backoff.saturating_mul(2);
         }
@@ -300,8 +303,10 @@ mod tests {
 
     #[test]
     fn urls_are_shown_without_their_secrets() {
-        let place = |url| place(url);
-        assert_eq!(place("https://ann:secret@host/token?key=secret#x"), "host/token");
-        assert_eq!(place("https://host/token"), "https://host/token");
+        assert_eq!(
+            without_secrets("https://ann:secret@host/token?key=secret#x"),
+            "host/token"
+        );
+        assert_eq!(without_secrets("https://host/token"), "https://host/token");
     }
 }

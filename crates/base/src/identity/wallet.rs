@@ -51,14 +51,14 @@ impl Refresh {
 pub struct Wallet {
     retriever: Retriever,
     refresh: Refresh,
-    held: Mutex<Held>,
+    held: Mutex<CachedToken>,
     /// Notified when a request to the provider has ended.
     news: watch::Sender<()>,
 }
 
 /// The current token, and the state of the request for a new one.
 #[derive(Default)]
-struct Held {
+struct CachedToken {
     token: Option<Own>,
     /// When to replace the token.
     due: Timestamp,

@@ -2,7 +2,7 @@
 
 use crate::identity::LARGEST;
 use crate::tls;
-use crate::tls::Settings;
+use crate::tls::TlsSettings;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub struct HttpResponse {
 }
 
 /// Sends a GET request. The settings contain the trusted certificates.
-pub fn get(url: &str, settings: &Settings) -> Result<HttpResponse, String> {
+pub fn get(url: &str, settings: &TlsSettings) -> Result<HttpResponse, String> {
     let agent = agent(url, settings, Patience::default(), 10)?;
     read(agent.get(url).call())
 }
@@ -43,7 +43,7 @@ pub fn get(url: &str, settings: &Settings) -> Result<HttpResponse, String> {
 /// Sends a form. Redirects are not followed, because the form contains secrets.
 pub fn post(
     url: &str,
-    settings: &Settings,
+    settings: &TlsSettings,
     patience: Patience,
     authorization: Option<&str>,
     form: &str,
@@ -61,7 +61,7 @@ pub fn post(
 
 /// An HTTP client that trusts the configured certificates, or else those of the system. It uses no proxy, and follows
 /// no redirect from HTTPS to HTTP.
-fn agent(url: &str, settings: &Settings, patience: Patience, redirects: u32) -> Result<Agent, String> {
+fn agent(url: &str, settings: &TlsSettings, patience: Patience, redirects: u32) -> Result<Agent, String> {
     let trusted = tls::trusted(settings)?.unwrap_or_else(tls::trusted_by_system);
     let trusted = trusted
         .iter()

@@ -19,24 +19,24 @@ fn told(error: Error) -> String {
 }
 
 /// Why the server refuses a ticket.
-pub enum Refused {
+pub enum TicketRefusal {
     /// Another attempt may succeed: the clocks differ slightly, or two different tokens looked like a replay.
     ForNow(String),
     ForGood(String),
 }
 
-impl From<String> for Refused {
-    fn from(reason: String) -> Refused {
-        Refused::ForGood(reason)
+impl From<String> for TicketRefusal {
+    fn from(reason: String) -> TicketRefusal {
+        TicketRefusal::ForGood(reason)
     }
 }
 
-impl From<Error> for Refused {
-    fn from(error: Error) -> Refused {
+impl From<Error> for TicketRefusal {
+    fn from(error: Error) -> TicketRefusal {
         if FOR_NOW.contains(&error.minor) {
-            Refused::ForNow(told(error))
+            TicketRefusal::ForNow(told(error))
         } else {
-            Refused::ForGood(told(error))
+            TicketRefusal::ForGood(told(error))
         }
     }
 }
@@ -66,7 +66,7 @@ pub struct Acceptor {
 }
 
 /// Result of a client's message.
-pub enum Heard {
+pub enum ExchangeStep {
     /// The exchange goes on, and this is sent to the client.
     Answer(Vec<u8>),
     /// The authenticated principal, such as `alice/host@REALM`.
@@ -82,7 +82,7 @@ impl Acceptor {
     }
 
     /// Handles the client's next message.
-    pub fn step(&mut self, token: &[u8]) -> Result<Heard, Refused> {
+    pub fn step(&mut self, token: &[u8]) -> Result<ExchangeStep, TicketRefusal> {
         match self.stage {
             Stage::Context => {
                 let answer = self.context.step(token, None)?;
@@ -95,7 +95,7 @@ impl Acceptor {
                         return self.offer();
                     }
                 }
-                Ok(Heard::Answer(answer))
+                Ok(ExchangeStep::Answer(answer))
             }
             Stage::Offer if token.is_empty() => self.offer(),
             Stage::Offer => Err("something was said where nothing was to be said".to_owned().into()),
@@ -108,16 +108,16 @@ impl Acceptor {
                 }
                 let name = self.context.source_name()?.display_name()?.to_vec();
                 let name = String::from_utf8(name).map_err(|_| "its name is no text".to_owned())?;
-                Ok(Heard::Principal(name))
+                Ok(ExchangeStep::Principal(name))
             }
             Stage::Over => Err("the exchange is over".to_owned().into()),
         }
     }
 
-    fn offer(&mut self) -> Result<Heard, Refused> {
+    fn offer(&mut self) -> Result<ExchangeStep, TicketRefusal> {
         self.stage = Stage::Choice;
         let offer = self.context.wrap(false, &OFFER)?;
-        Ok(Heard::Answer(offer.to_vec()))
+        Ok(ExchangeStep::Answer(offer.to_vec()))
     }
 }
 

@@ -84,7 +84,7 @@ fn see(source: &mut dyn Source, base: (Offset, Timestamp)) -> Option<Seen> {
 
 fn hash_next(source: &mut dyn Source, size: usize) -> Option<KeyHash> {
     let mut hasher = Sha256::new();
-    source.show(size, &mut |piece| hasher.update(piece))?;
+    source.read_in_pieces(size, &mut |piece| hasher.update(piece))?;
     Some(halved(&hasher.finalize()))
 }
 
@@ -125,7 +125,7 @@ pub fn copy(
     put_varint(scratch, i32::try_from(size + rest).ok()?);
     let (fields, length) = scratch.split_at_checked(size)?;
     let mut written = out.write_all(length).and_then(|()| out.write_all(fields));
-    source.show(rest, &mut |piece| {
+    source.read_in_pieces(rest, &mut |piece| {
         if written.is_ok() {
             written = out.write_all(piece);
         }

@@ -11,7 +11,7 @@ pub trait Source {
     fn byte(&mut self) -> Option<u8>;
     fn skip(&mut self, count: usize) -> Option<()>;
     /// Passes the next `count` bytes to `to`, in pieces.
-    fn show(&mut self, count: usize, to: &mut dyn FnMut(&[u8])) -> Option<()>;
+    fn read_in_pieces(&mut self, count: usize, to: &mut dyn FnMut(&[u8])) -> Option<()>;
     /// Counts the bytes that were taken. Only differences are meaningful.
     fn taken(&self) -> u64;
 
@@ -54,7 +54,7 @@ impl Source for &[u8] {
         Some(())
     }
 
-    fn show(&mut self, count: usize, to: &mut dyn FnMut(&[u8])) -> Option<()> {
+    fn read_in_pieces(&mut self, count: usize, to: &mut dyn FnMut(&[u8])) -> Option<()> {
         let (taken, rest) = self.split_at_checked(count)?;
         to(taken);
         *self = rest;
@@ -118,10 +118,10 @@ impl<R: BufRead> Source for Stream<R> {
     }
 
     fn skip(&mut self, count: usize) -> Option<()> {
-        self.show(count, &mut |_| {})
+        self.read_in_pieces(count, &mut |_| {})
     }
 
-    fn show(&mut self, mut count: usize, to: &mut dyn FnMut(&[u8])) -> Option<()> {
+    fn read_in_pieces(&mut self, mut count: usize, to: &mut dyn FnMut(&[u8])) -> Option<()> {
         while count > 0 {
             let window = self.window()?;
             let step = window.len().min(count);

@@ -16,7 +16,7 @@ use portable as platform;
 
 /// Type of a TLS record that does not contain application data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RecordType {
     Alert = 21,
     Handshake = 22,
     /// Any other type. Unlike the two above, 0 is not a number from the TLS protocol.
@@ -25,13 +25,13 @@ pub enum Kind {
 
 /// Direction that the keys are for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     Out,
     In,
 }
 
 /// Keys for one direction, and the number of the first record for which they are used.
-pub type Keys = (u64, ConnectionTrafficSecrets);
+pub type TrafficKeys = (u64, ConnectionTrafficSecrets);
 
 /// TLS features of the kernel, with all ciphers that may be negotiated.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +105,7 @@ mod linux {
     }
 
     /// Sets the first keys. From Linux 6.14 on, it can also replace them.
-    pub fn use_keys(socket: &impl AsFd, way: Way, version: ProtocolVersion, keys: Keys) -> io::Result<()> {
+    pub fn use_keys(socket: &impl AsFd, way: Direction, version: ProtocolVersion, keys: TrafficKeys) -> io::Result<()> {
         let (number, secrets) = keys;
         let (cipher, key, iv) = match &secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (Cipher::Aes128, key, iv),
@@ -115,8 +115,8 @@ mod linux {
         };
         let info = describe(version, cipher, number, key.as_ref(), iv.as_ref()).ok_or(io::ErrorKind::Unsupported)?;
         match way {
-            Way::Out => setsockopt(socket, TcpTlsTx, &info)?,
-            Way::In => setsockopt(socket, TcpTlsRx, &info)?,
+            Direction::Out => setsockopt(socket, TcpTlsTx, &info)?,
+            Direction::In => setsockopt(socket, TcpTlsRx, &info)?,
         }
         Ok(())
     }
@@ -166,19 +166,19 @@ mod linux {
     }
 
     /// Reads the next record. Returns its type, and the number of bytes that were read into the buffer.
-    pub fn receive_record(socket: &impl AsRawFd, into: &mut [u8]) -> io::Result<(Kind, usize)> {
+    pub fn receive_record(socket: &impl AsRawFd, into: &mut [u8]) -> io::Result<(RecordType, usize)> {
         let (mut parts, mut about) = ([IoSliceMut::new(into)], cmsg_space!(u8));
         let received = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut about), MsgFlags::empty())?;
         let kind = received.cmsgs()?.find_map(|about| match about {
-            ControlMessageOwned::TlsGetRecordType(TlsGetRecordType::Alert) => Some(Kind::Alert),
-            ControlMessageOwned::TlsGetRecordType(TlsGetRecordType::Handshake) => Some(Kind::Handshake),
+            ControlMessageOwned::TlsGetRecordType(TlsGetRecordType::Alert) => Some(RecordType::Alert),
+            ControlMessageOwned::TlsGetRecordType(TlsGetRecordType::Handshake) => Some(RecordType::Handshake),
             _ => None,
         });
-        Ok((kind.unwrap_or(Kind::Other), received.bytes))
+        Ok((kind.unwrap_or(RecordType::Other), received.bytes))
     }
 
     /// Sends a record that is not application data.
-    pub fn send_record(socket: &impl AsFd, kind: Kind, content: &[u8]) -> io::Result<()> {
+    pub fn send_record(socket: &impl AsFd, kind: RecordType, content: &[u8]) -> io::Result<()> {
         // A control message: the header `cmsghdr`, see `man 3 cmsg`, and one byte with the record type.
         const HEAD: usize = size_of::<usize>() + 8;
         let mut about = [0; HEAD + size_of::<usize>()];
@@ -211,7 +211,7 @@ mod portable {
         unsupported()
     }
 
-    pub fn use_keys(_: &TcpStream, _: Way, _: ProtocolVersion, _: Keys) -> io::Result<()> {
+    pub fn use_keys(_: &TcpStream, _: Direction, _: ProtocolVersion, _: TrafficKeys) -> io::Result<()> {
         unsupported()
     }
 
@@ -219,11 +219,11 @@ mod portable {
         false
     }
 
-    pub fn receive_record(_: &TcpStream, _: &mut [u8]) -> io::Result<(Kind, usize)> {
+    pub fn receive_record(_: &TcpStream, _: &mut [u8]) -> io::Result<(RecordType, usize)> {
         unsupported()
     }
 
-    pub fn send_record(_: &TcpStream, _: Kind, _: &[u8]) -> io::Result<()> {
+    pub fn send_record(_: &TcpStream, _: RecordType, _: &[u8]) -> io::Result<()> {
         unsupported()
     }
 }

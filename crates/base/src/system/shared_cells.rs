@@ -21,7 +21,7 @@ unsafe impl Sync for SharedCells {}
 impl SharedCells {
     /// Maps `count` numbers. `position` must be a multiple of the page size.
     #[cfg(target_os = "linux")]
-    pub fn show(file: &File, position: u64, count: usize) -> io::Result<SharedCells> {
+    pub fn map(file: &File, position: u64, count: usize) -> io::Result<SharedCells> {
         use std::os::fd::AsRawFd;
         let bytes = count * size_of::<AtomicI64>();
         if file.metadata()?.len() < position + bytes as u64 {
@@ -29,7 +29,7 @@ impl SharedCells {
         }
         let access = libc::PROT_READ | libc::PROT_WRITE;
         // SAFETY: the system chooses an unused address range.
-        let shown = unsafe {
+        let mapped = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
                 bytes,
@@ -39,17 +39,17 @@ impl SharedCells {
                 position as libc::off_t,
             )
         };
-        if shown == libc::MAP_FAILED {
+        if mapped == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
         Ok(SharedCells {
-            first: shown.cast(),
+            first: mapped.cast(),
             count,
         })
     }
 
     #[cfg(not(target_os = "linux"))]
-    pub fn show(_: &File, _: u64, _: usize) -> io::Result<SharedCells> {
+    pub fn map(_: &File, _: u64, _: usize) -> io::Result<SharedCells> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -58,14 +58,14 @@ impl Deref for SharedCells {
     type Target = [AtomicI64];
 
     fn deref(&self) -> &[AtomicI64] {
-        // SAFETY: `show` has mapped this many numbers. They are aligned to a page, and stay mapped until `drop`.
+        // SAFETY: `map` has mapped this many numbers. They are aligned to a page, and stay mapped until `drop`.
         unsafe { std::slice::from_raw_parts(self.first, self.count) }
     }
 }
 
 impl Drop for SharedCells {
     fn drop(&mut self) {
-        // SAFETY: `show` mapped this range, and no reference to it is left.
+        // SAFETY: `map` mapped this range, and no reference to it is left.
         #[cfg(target_os = "linux")]
         unsafe {
             libc::munmap(self.first.cast_mut().cast(), self.count * size_of::<AtomicI64>());
@@ -86,11 +86,11 @@ mod tests {
         let path = folder.path().join("cells");
         std::fs::write(&path, vec![0; 8192]).unwrap();
         let file = File::options().read(true).write(true).open(&path).unwrap();
-        let cells = SharedCells::show(&file, 4096, 512).unwrap();
+        let cells = SharedCells::map(&file, 4096, 512).unwrap();
         cells[3].store(i64::MAX - 1, Ordering::Relaxed);
         let mut read = [0; 8];
         file.read_exact_at(&mut read, 4096 + 24).unwrap();
         assert_eq!(i64::from_ne_bytes(read), i64::MAX - 1);
-        assert!(SharedCells::show(&file, 4096, 513).is_err(), "behind the end");
+        assert!(SharedCells::map(&file, 4096, 513).is_err(), "behind the end");
     }
 }

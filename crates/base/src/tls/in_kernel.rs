@@ -5,7 +5,7 @@
 //! records without application data, which are alerts and key updates, are still handled here.
 
 use crate::locks::Mutex;
-use crate::system::kernel_tls::{Kind, Way};
+use crate::system::kernel_tls::{Direction, RecordType};
 use crate::system::{TcpStream, kernel_tls};
 use crate::tls::{failure, stream};
 use bytes::{BufMut, BytesMut};
@@ -36,13 +36,13 @@ const KEY_UPDATE: [u8; 5] = [24, 0, 0, 1, 0];
 /// A connection with TLS in the kernel.
 pub struct InKernel {
     socket: TcpStream,
-    keys: Mutex<Keys>,
+    keys: Mutex<KeyUpdateState>,
     /// Number of bytes that were sent with the current keys.
     sent: AtomicU64,
 }
 
 /// The state that is needed for key changes.
-struct Keys {
+struct KeyUpdateState {
     connection: KernelConnection<ServerConnectionData>,
     /// How often the client has changed its keys.
     changes: u32,
@@ -80,9 +80,9 @@ impl InKernel {
             .dangerous_into_kernel_connection()
             .map_err(io::Error::other)?;
         let version = connection.protocol_version();
-        kernel_tls::use_keys(&socket, Way::Out, version, secrets.tx)?;
-        kernel_tls::use_keys(&socket, Way::In, version, secrets.rx)?;
-        let keys = Mutex::new(Keys { connection, changes: 0 });
+        kernel_tls::use_keys(&socket, Direction::Out, version, secrets.tx)?;
+        kernel_tls::use_keys(&socket, Direction::In, version, secrets.rx)?;
+        let keys = Mutex::new(KeyUpdateState { connection, changes: 0 });
         let sent = AtomicU64::new(0);
         Ok((InKernel { socket, keys, sent }, shown))
     }
@@ -132,7 +132,7 @@ impl InKernel {
                 "the other side ends the session (alert {alert})"
             ))),
             Said::Unexpected => {
-                let _ = kernel_tls::send_record(&self.socket, Kind::Alert, &UNEXPECTED_MESSAGE);
+                let _ = kernel_tls::send_record(&self.socket, RecordType::Alert, &UNEXPECTED_MESSAGE);
                 Err(failure::refusal("the other side does not keep to TLS".to_owned()))
             }
         }
@@ -146,7 +146,7 @@ impl InKernel {
             return Err(self.worn_out());
         }
         let (version, next) = (keys.connection.protocol_version(), keys.connection.update_rx_secret());
-        kernel_tls::use_keys(&self.socket, Way::In, version, next.map_err(io::Error::other)?)
+        kernel_tls::use_keys(&self.socket, Direction::In, version, next.map_err(io::Error::other)?)
     }
 
     /// Changes the keys of this side after they were used enough. If the socket accepts no data now, this is tried
@@ -157,12 +157,12 @@ impl InKernel {
         if !kernel_tls::renews() || version != ProtocolVersion::TLSv1_3 {
             return Err(self.worn_out());
         }
-        match kernel_tls::send_record(&self.socket, Kind::Handshake, &KEY_UPDATE) {
+        match kernel_tls::send_record(&self.socket, RecordType::Handshake, &KEY_UPDATE) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
             sent => sent?,
         }
         let next = keys.connection.update_tx_secret().map_err(io::Error::other)?;
-        kernel_tls::use_keys(&self.socket, Way::Out, version, next)?;
+        kernel_tls::use_keys(&self.socket, Direction::Out, version, next)?;
         self.sent.store(0, Ordering::Relaxed);
         Ok(())
     }
@@ -180,7 +180,7 @@ impl InKernel {
 /// Tells the other side that the connection is closed, if this is possible without waiting.
 impl Drop for InKernel {
     fn drop(&mut self) {
-        let _ = kernel_tls::send_record(&self.socket, Kind::Alert, &CLOSE_NOTIFY);
+        let _ = kernel_tls::send_record(&self.socket, RecordType::Alert, &CLOSE_NOTIFY);
     }
 }
 
@@ -198,13 +198,13 @@ enum Said {
 }
 
 impl Said {
-    fn read(kind: Kind, content: &[u8]) -> Said {
+    fn read(kind: RecordType, content: &[u8]) -> Said {
         const CLOSE_NOTIFY: u8 = 0;
         const USER_CANCELED: u8 = 90;
         match (kind, content) {
-            (Kind::Alert, [_, CLOSE_NOTIFY | USER_CANCELED]) => Said::Closes,
-            (Kind::Alert, [_, alert]) => Said::Fails(*alert),
-            (Kind::Handshake, [24, 0, 0, 1, asks @ (0 | 1)]) => Said::NewKeys { asks: *asks == 1 },
+            (RecordType::Alert, [_, CLOSE_NOTIFY | USER_CANCELED]) => Said::Closes,
+            (RecordType::Alert, [_, alert]) => Said::Fails(*alert),
+            (RecordType::Handshake, [24, 0, 0, 1, asks @ (0 | 1)]) => Said::NewKeys { asks: *asks == 1 },
             _ => Said::Unexpected,
         }
     }
@@ -369,18 +369,22 @@ mod tests {
     #[test]
     fn tls_control_records_other_than_alerts_and_key_updates_are_refused() {
         for (kind, content, expected) in [
-            (Kind::Alert, &[1, 0][..], Said::Closes),
-            (Kind::Alert, &[2, 0], Said::Closes),
-            (Kind::Alert, &[1, 90], Said::Closes),
-            (Kind::Alert, &[2, 20], Said::Fails(20)),
-            (Kind::Alert, &[1], Said::Unexpected),
-            (Kind::Alert, &[], Said::Unexpected),
-            (Kind::Handshake, &[24, 0, 0, 1, 0], Said::NewKeys { asks: false }),
-            (Kind::Handshake, &[24, 0, 0, 1, 1], Said::NewKeys { asks: true }),
-            (Kind::Handshake, &[24, 0, 0, 1, 2], Said::Unexpected),
-            (Kind::Handshake, &[24, 0, 0, 1, 0, 24, 0, 0, 1, 0], Said::Unexpected),
-            (Kind::Handshake, &[1, 0, 0, 1, 0], Said::Unexpected),
-            (Kind::Other, &[1], Said::Unexpected),
+            (RecordType::Alert, &[1, 0][..], Said::Closes),
+            (RecordType::Alert, &[2, 0], Said::Closes),
+            (RecordType::Alert, &[1, 90], Said::Closes),
+            (RecordType::Alert, &[2, 20], Said::Fails(20)),
+            (RecordType::Alert, &[1], Said::Unexpected),
+            (RecordType::Alert, &[], Said::Unexpected),
+            (RecordType::Handshake, &[24, 0, 0, 1, 0], Said::NewKeys { asks: false }),
+            (RecordType::Handshake, &[24, 0, 0, 1, 1], Said::NewKeys { asks: true }),
+            (RecordType::Handshake, &[24, 0, 0, 1, 2], Said::Unexpected),
+            (
+                RecordType::Handshake,
+                &[24, 0, 0, 1, 0, 24, 0, 0, 1, 0],
+                Said::Unexpected,
+            ),
+            (RecordType::Handshake, &[1, 0, 0, 1, 0], Said::Unexpected),
+            (RecordType::Other, &[1], Said::Unexpected),
         ] {
             assert_eq!(Said::read(kind, content), expected, "{kind:?} {content:?}");
         }

@@ -3,8 +3,9 @@
 //!
 //! All connections of a node use the type `Stream`, with or without TLS.
 //!
-//! Begin with `secured`, which turns `Settings` into handshakes, and `stream`. `stores` replaces keys at run time, and
-//! `trust` decides which certificates are accepted. `store` reads the files with the help of `pem`, `jks` and `pkcs12`.
+//! Begin with `secured`, which turns `TlsSettings` into handshakes, and `stream`. `stores` replaces keys at run time,
+//! and `trust` decides which certificates are accepted. `store` reads the files with the help of `pem`, `jks` and
+//! `pkcs12`.
 
 pub mod certificate;
 mod der;
@@ -27,8 +28,8 @@ mod trust;
 pub use failure::is_refusal;
 pub use mapping::Rules;
 pub use secured::{Secured, Security};
-pub use settings::{ClientAuth, Settings, Store};
+pub use settings::{ClientAuth, Store, TlsSettings};
 pub use store::{private_key, trusted, trusted_by_system};
-pub use stores::{ListenerTls, Stores, Way};
+pub use stores::{ListenerAccess, ListenerTls, Stores};
 pub use stream::Stream;
 pub use suites::provider;

@@ -4,7 +4,7 @@
 use crate::system::{TcpStream, kernel_tls};
 use crate::tls::certificate::Certificate;
 use crate::tls::in_kernel::InKernel;
-use crate::tls::settings::{ClientAuth, Settings};
+use crate::tls::settings::{ClientAuth, TlsSettings};
 use crate::tls::stream::{Session, Stream, Wire};
 use crate::tls::suites::Ticketer;
 use crate::tls::trust::Trust;
@@ -22,7 +22,7 @@ use std::{fmt, io};
 /// Loaded keys and trusted certificates, ready for handshakes. It is immutable: changed stores create a new instance,
 /// and open connections keep the old one.
 pub struct Secured {
-    settings: Settings,
+    settings: TlsSettings,
     /// Modification times of the key store and the trust store when they were read.
     changed: [Option<SystemTime>; 2],
     /// The node's own certificate.
@@ -39,7 +39,7 @@ pub struct Secured {
 
 impl Secured {
     /// Reads the stores. An error contains the configuration key, but never a password or a private key.
-    pub fn new(settings: Settings) -> Result<Secured, String> {
+    pub fn new(settings: TlsSettings) -> Result<Secured, String> {
         let changed = [settings.keystore.changed(), settings.truststore.changed()];
         let (provider, versions) = suites::allowed(&settings.protocols, &settings.suites)?;
         let provider = Arc::new(provider);
@@ -125,7 +125,7 @@ impl Secured {
     }
 
     /// Whether the settings and the files are unchanged.
-    pub fn is_current(&self, settings: &Settings) -> bool {
+    pub fn is_current(&self, settings: &TlsSettings) -> bool {
         self.settings == *settings && self.changed == [settings.keystore.changed(), settings.truststore.changed()]
     }
 

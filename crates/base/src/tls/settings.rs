@@ -14,7 +14,7 @@ pub enum ClientAuth {
 
 /// TLS settings. Has no `Debug`, because it contains passwords.
 #[derive(Clone, PartialEq)]
-pub struct Settings {
+pub struct TlsSettings {
     pub keystore: Store,
     /// `ssl.keystore.key`: the private key as PEM text, instead of a file.
     pub key: Option<String>,
@@ -48,7 +48,7 @@ pub struct Store {
     pub password: Option<String>,
 }
 
-impl Settings {
+impl TlsSettings {
     /// Name of the configuration key that contains the private key.
     pub fn names_key(&self) -> &'static str {
         match self.key {

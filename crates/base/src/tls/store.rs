@@ -1,6 +1,6 @@
 //! Reads private keys and trusted certificates from the files or texts in `ssl.keystore.*` and `ssl.truststore.*`.
 
-use crate::tls::settings::{Settings, Store};
+use crate::tls::settings::{Store, TlsSettings};
 use crate::tls::{encrypted, jks, pem, pkcs12};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs;
@@ -26,7 +26,7 @@ pub type Identity = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
 
 /// Private key and certificate of a node; `None` if nothing is set, because a client may not need them. An error names
 /// the configuration key.
-pub fn identity(settings: &Settings) -> Result<Option<Identity>, String> {
+pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, String> {
     check_identity(settings)?;
     let store = &settings.keystore;
     let of_store = |reason: String| match &store.location {
@@ -54,7 +54,7 @@ pub fn identity(settings: &Settings) -> Result<Option<Identity>, String> {
 }
 
 /// Refuses keystore settings that contradict each other, with Kafka's messages.
-fn check_identity(settings: &Settings) -> Result<(), String> {
+fn check_identity(settings: &TlsSettings) -> Result<(), String> {
     let store = &settings.keystore;
     let (location, password) = (store.location.is_some(), store.password.is_some());
     let is_pem = store.kind == "PEM";
@@ -105,7 +105,7 @@ fn stored_identity(store: &Store, location: &str, key_password: Option<&str>) ->
 
 /// The certificates of the trust store; `None` if none is configured. The certificates of private keys in it are
 /// trusted, too.
-pub fn trusted(settings: &Settings) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
+pub fn trusted(settings: &TlsSettings) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
     let Store {
         kind,
         location,
@@ -266,8 +266,8 @@ mod tests {
         }
     }
 
-    fn settings(keystore: Store, truststore: Store, key_password: Option<&str>) -> Settings {
-        Settings {
+    fn settings(keystore: Store, truststore: Store, key_password: Option<&str>) -> TlsSettings {
+        TlsSettings {
             keystore,
             key: None,
             chain: None,

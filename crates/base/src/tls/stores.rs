@@ -1,7 +1,7 @@
 //! The current key stores and trust stores of a node's listeners. All versions of the node's configuration share them.
 
 use crate::tls::secured::{Secured, Security};
-use crate::tls::settings::Settings;
+use crate::tls::settings::TlsSettings;
 use arc_swap::ArcSwap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub struct Stores(ArcSwap<ByListener>);
 /// TLS settings of a listener.
 pub struct ListenerTls {
     pub listener: String,
-    pub settings: Settings,
+    pub settings: TlsSettings,
     /// Whether this node listens on it, and does not only connect to other nodes through it.
     pub opened: bool,
     /// Whether nodes with the same configuration connect to each other on this listener.
@@ -25,14 +25,14 @@ pub struct ListenerTls {
 
 /// How to connect to the nodes that use a certain listener. It always uses the current stores.
 #[derive(Clone, Debug, Default)]
-pub struct Way {
+pub struct ListenerAccess {
     pub stores: Arc<Stores>,
     pub listener: String,
     /// Whether the listener uses TLS.
     pub secure: bool,
 }
 
-impl Way {
+impl ListenerAccess {
     /// The security for a new connection. Ask again for each one, because the stores may have been replaced.
     pub fn security(&self) -> Security {
         match self.stores.of(&self.listener) {

@@ -27,7 +27,7 @@ const FIRST_VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
 
 /// State of a broker as the heartbeat handling sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum BrokerState {
     /// The broker is hidden from clients and cannot be elected.
     Fenced,
     /// The broker takes part in the cluster normally.
@@ -221,14 +221,14 @@ impl Controller {
         };
         let registered_at = known.map_or(0, |known| known.registered_at);
         let now = match known {
-            Some(known) if known.shutdown_at.is_some() => State::ControlledShutdown,
-            _ if broker.fenced => State::Fenced,
-            _ => State::Unfenced,
+            Some(known) if known.shutdown_at.is_some() => BrokerState::ControlledShutdown,
+            _ if broker.fenced => BrokerState::Fenced,
+            _ => BrokerState::Unfenced,
         };
         let next = match self.next_state(now, request, registered_at) {
             // Leaders are elected from the replicas in log dirs that are known to be online. If this heartbeat
             // reports a failed log dir, record that failure first and let the next heartbeat unfence the broker.
-            State::Unfenced if now == State::Fenced && self.has_new_failures(broker, request) => now,
+            BrokerState::Unfenced if now == BrokerState::Fenced && self.has_new_failures(broker, request) => now,
             next => next,
         };
         let mut records = if now == next {
@@ -249,13 +249,13 @@ impl Controller {
                 offset: request.current_metadata_offset,
             },
         ];
-        if next == State::ControlledShutdown {
+        if next == BrokerState::ControlledShutdown {
             notes.push(Note::ShuttingDown { broker: id });
         }
         let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
-            is_fenced: matches!(next, State::Fenced | State::ShutdownNow),
-            should_shut_down: next == State::ShutdownNow,
+            is_fenced: matches!(next, BrokerState::Fenced | BrokerState::ShutdownNow),
+            should_shut_down: next == BrokerState::ShutdownNow,
             ..Default::default()
         };
         Outcome {
@@ -291,19 +291,21 @@ impl Controller {
 
     /// The state that a broker in state `now` gets with this heartbeat. `registered_at` is the offset that it must have
     /// read before it can be unfenced.
-    fn next_state(&self, now: State, request: &BrokerHeartbeatRequest, registered_at: i64) -> State {
+    fn next_state(&self, now: BrokerState, request: &BrokerHeartbeatRequest, registered_at: i64) -> BrokerState {
         let leads = || self.leads_anything(request.broker_id);
         match now {
-            State::Fenced if request.want_shut_down => State::ShutdownNow,
-            State::Fenced if !request.want_fence && request.current_metadata_offset >= registered_at => State::Unfenced,
-            State::Fenced => State::Fenced,
-            State::Unfenced if request.want_fence && request.want_shut_down => State::ShutdownNow,
-            State::Unfenced if request.want_fence => State::Fenced,
-            State::Unfenced if !request.want_shut_down => State::Unfenced,
-            State::Unfenced if leads() => State::ControlledShutdown,
-            State::Unfenced => State::ShutdownNow,
-            State::ControlledShutdown if leads() => State::ControlledShutdown,
-            State::ControlledShutdown => {
+            BrokerState::Fenced if request.want_shut_down => BrokerState::ShutdownNow,
+            BrokerState::Fenced if !request.want_fence && request.current_metadata_offset >= registered_at => {
+                BrokerState::Unfenced
+            }
+            BrokerState::Fenced => BrokerState::Fenced,
+            BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
+            BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
+            BrokerState::Unfenced if !request.want_shut_down => BrokerState::Unfenced,
+            BrokerState::Unfenced if leads() => BrokerState::ControlledShutdown,
+            BrokerState::Unfenced => BrokerState::ShutdownNow,
+            BrokerState::ControlledShutdown if leads() => BrokerState::ControlledShutdown,
+            BrokerState::ControlledShutdown => {
                 // Wait until all active brokers have read the new leaders. Otherwise they would send clients to a
                 // broker that has stopped.
                 let began = self
@@ -311,17 +313,17 @@ impl Controller {
                     .broker(request.broker_id)
                     .and_then(|known| known.shutdown_at);
                 if began.unwrap_or(-1) <= self.heartbeats.lowest_read() {
-                    State::ShutdownNow
+                    BrokerState::ShutdownNow
                 } else {
-                    State::ControlledShutdown
+                    BrokerState::ControlledShutdown
                 }
             }
-            State::ShutdownNow => State::ShutdownNow,
+            BrokerState::ShutdownNow => BrokerState::ShutdownNow,
         }
     }
 
     /// The records that put the broker into this state, with the elections and ISR changes that follow from it.
-    fn enter(&self, broker: &Broker, next: State) -> Vec<MetadataRecord> {
+    fn enter(&self, broker: &Broker, next: BrokerState) -> Vec<MetadataRecord> {
         let (broker_id, broker_epoch) = (broker.id, broker.epoch);
         let change = BrokerRegistrationChangeRecord {
             broker_id,
@@ -329,8 +331,8 @@ impl Controller {
             ..Default::default()
         };
         match next {
-            State::Fenced | State::ShutdownNow => self.broker_fenced(broker),
-            State::Unfenced => {
+            BrokerState::Fenced | BrokerState::ShutdownNow => self.broker_fenced(broker),
+            BrokerState::Unfenced => {
                 // Unfence the broker first, because it may then become the leader of partitions that have none.
                 let mut records = vec![BrokerRegistrationChangeRecord { fenced: -1, ..change }.into()];
                 let comings = BrokerTransition {
@@ -340,7 +342,7 @@ impl Controller {
                 records.extend(self.change_matching(comings, |partition| !partition.has_leader()));
                 records
             }
-            State::ControlledShutdown => {
+            BrokerState::ControlledShutdown => {
                 let mut records = Vec::new();
                 if !broker.in_controlled_shutdown {
                     records.push(

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MIN_ISR: &str = "min.insync.replicas";
 /// Result for one resource. Both APIs use it.
-struct Row {
+struct ResourceResult {
     resource_type: i8,
     resource_name: CompactString,
     result: Result<(), Refusal>,
@@ -60,7 +60,7 @@ impl Controller {
         };
         let outcome = self.alter_each(caller, wanted.collect(), request.validate_only, alter);
         outcome.map(|rows| {
-            let row = |row: Row| {
+            let row = |row: ResourceResult| {
                 let (error_code, error_message) = answer(&row.result);
                 incremental_alter_configs_response::AlterConfigsResourceResponse {
                     error_code,
@@ -87,7 +87,7 @@ impl Controller {
             |resource: &ConfigResource, change: &Properties| self.replace_resource(resource, change, caller.forwarded);
         let outcome = self.alter_each(caller, wanted.collect(), request.validate_only, alter);
         outcome.map(|rows| {
-            let row = |row: Row| {
+            let row = |row: ResourceResult| {
                 let (error_code, error_message) = answer(&row.result);
                 alter_configs_response::AlterConfigsResourceResponse {
                     error_code,
@@ -111,7 +111,7 @@ impl Controller {
         wanted: Vec<ResourceChange<T>>,
         validate_only: bool,
         alter: impl Fn(&ConfigResource, &T) -> Result<Vec<MetadataRecord>, Refusal>,
-    ) -> Outcome<Vec<Row>> {
+    ) -> Outcome<Vec<ResourceResult>> {
         let mut counts: BTreeMap<(i8, CompactString), usize> = BTreeMap::new();
         for resource in &wanted {
             *counts
@@ -148,7 +148,7 @@ impl Controller {
                     altered.map(|altered| records.extend(altered))
                 }
             };
-            rows.push(Row {
+            rows.push(ResourceResult {
                 resource_type,
                 resource_name,
                 result,
@@ -231,7 +231,7 @@ impl Controller {
         &self,
         resource: &ConfigResource,
         stored: &Properties,
-        outcomes: &[alter::Outcome],
+        outcomes: &[alter::AlteredValue],
         forwarded: bool,
     ) -> Result<(), Refusal> {
         if resource.kind == ResourceKind::Topic {
@@ -299,8 +299,8 @@ impl Controller {
 }
 
 /// One record per key. A record without a value removes the key.
-fn config_records(resource: &ConfigResource, outcomes: Vec<alter::Outcome>) -> Vec<MetadataRecord> {
-    let record = |(name, value): alter::Outcome| ConfigRecord {
+fn config_records(resource: &ConfigResource, outcomes: Vec<alter::AlteredValue>) -> Vec<MetadataRecord> {
+    let record = |(name, value): alter::AlteredValue| ConfigRecord {
         resource_type: resource.kind.code(),
         resource_name: resource.name.clone(),
         name: name.into(),

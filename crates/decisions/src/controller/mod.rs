@@ -193,7 +193,7 @@ impl Caller<'_> {
 }
 
 /// Facts about the cluster and this node that are not in the configuration.
-pub struct Settings {
+pub struct ControllerSettings {
     /// A broker that registers with another cluster id is refused.
     pub cluster_id: CompactString,
     /// Supported feature levels, including `metadata.version` and `kraft.version`.
@@ -211,7 +211,7 @@ pub struct Settings {
 /// The caller runs one command at a time. It appends the records of the `Outcome`, passes them to `apply` and the notes
 /// to `remember`, and sends the reply once the records are durable.
 pub struct Controller {
-    settings: Settings,
+    settings: ControllerSettings,
     configuration: Configuration,
     /// The image with all appended records, including those that are not durable yet.
     replay: Replay,
@@ -227,7 +227,12 @@ pub struct Controller {
 impl Controller {
     /// Continues from the replayed log, with `end` as the next offset. Every unfenced broker starts a new session at
     /// `now`.
-    pub fn new(settings: Settings, config: BrokerConfig, replay: Replay, (end, now): (Offset, Uptime)) -> Controller {
+    pub fn new(
+        settings: ControllerSettings,
+        config: BrokerConfig,
+        replay: Replay,
+        (end, now): (Offset, Uptime),
+    ) -> Controller {
         let image = replay.image();
         let mut collisions = Collisions::default();
         image.topics().for_each(|topic| collisions.insert(&topic.name));
@@ -250,7 +255,7 @@ impl Controller {
         self.replay.image()
     }
 
-    pub fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &ControllerSettings {
         &self.settings
     }
 

@@ -1,6 +1,6 @@
 //! Test helper: a controller with registered brokers, and a clock that only tests move.
 
-use crate::controller::{Caller, Controller, Moment, Outcome, Random, Refusal, Settings};
+use crate::controller::{Caller, Controller, ControllerSettings, Moment, Outcome, Random, Refusal};
 use crate::metadata::{Image, MetadataRecord, Replay, VersionRange, feature};
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
@@ -51,7 +51,7 @@ impl World {
     /// does.
     pub fn of_quorum(kraft_version: i16) -> World {
         let range = |min, max| VersionRange { min, max };
-        let settings = Settings {
+        let settings = ControllerSettings {
             cluster_id: "cluster".into(),
             features: [
                 (feature::METADATA_VERSION.into(), range(7, 30)),

@@ -14,7 +14,7 @@ use crate::group::migration::upgrade;
 use crate::group::records::Record;
 use crate::group::turn::Turn;
 use crate::group::{Client, Command, DescribedConsumerGroup, Groups, Timer, consumer};
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::{CompactString, format_compact};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Uuid};
@@ -135,8 +135,8 @@ impl Groups {
         if changes.assigns
             && let Some(group) = self.consumer_mut(id)
         {
-            let (id, roll) = (id.clone(), group.begin_assigning(turn.world));
-            let errand = move || Command::Assigned(id, roll.epoch, roll.assign());
+            let (id, input) = (id.clone(), group.begin_assigning(turn.world));
+            let errand = move || Command::Assigned(id, input.epoch, input.assign());
             turn.decision.errands.push(Box::new(errand));
         }
         Ok(())
@@ -241,7 +241,7 @@ impl Groups {
         &mut self,
         turn: &mut Turn<'_>,
         id: &CompactString,
-        ask: impl FnOnce(&mut ConsumerGroup, &World) -> (Result<R, ErrorCode>, Changes),
+        ask: impl FnOnce(&mut ConsumerGroup, &CoordinatorInputs) -> (Result<R, ErrorCode>, Changes),
     ) -> Result<R, ErrorCode> {
         let group = self.consumer_mut(id).ok_or(ErrorCode::UnknownMemberId)?;
         let (answer, changes) = ask(group, turn.world);

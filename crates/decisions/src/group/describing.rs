@@ -1,6 +1,6 @@
 //! DescribeGroups, ListGroups and DeleteGroups.
 
-use crate::group::classic::State;
+use crate::group::classic::ClassicGroupState;
 use crate::group::groups::Group;
 use crate::group::turn::Turn;
 use crate::group::{Client, Filter, Groups, hash};
@@ -24,7 +24,7 @@ impl Groups {
             Some(Group::Consumer(_)) => return dead(client, id, "is not a classic group."),
             None => return dead(client, id, "not found."),
         };
-        let protocol = group.protocol().filter(|_| group.state() == State::Stable);
+        let protocol = group.protocol().filter(|_| group.state() == ClassicGroupState::Stable);
         DescribedGroup {
             group_id: id,
             group_state: group.state().name().into(),

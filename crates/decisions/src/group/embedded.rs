@@ -2,7 +2,7 @@
 //!
 //! The data begins with a version. Later versions begin with the same fields, so this release can read them.
 
-use crate::group::consumer::member::{Held, Partitions};
+use crate::group::consumer::member::{PartitionEpochs, Partitions};
 use crate::metadata::Image;
 use bytes::Bytes;
 use ottla_base::types::{PartitionId, Uuid};
@@ -63,7 +63,7 @@ fn known<M: Message>(version: i16) -> Result<i16, Malformed> {
 }
 
 /// The partitions of an assignment, all with the same epoch. Deleted topics are left out.
-pub fn held(image: &Image, assignment: &ConsumerProtocolAssignment, epoch: i32) -> Held {
+pub fn held(image: &Image, assignment: &ConsumerProtocolAssignment, epoch: i32) -> PartitionEpochs {
     let topics = assignment.assigned_partitions.iter();
     let held = topics.filter_map(|topic| {
         let partitions = topic.partitions.iter().map(|index| (*index, epoch));
@@ -96,7 +96,7 @@ pub fn write_assignment(
 }
 
 /// A member's current partitions in the form that `write_assignment` takes.
-pub fn of_held(held: &Held) -> impl Iterator<Item = (Uuid, Vec<PartitionId>)> {
+pub fn of_held(held: &PartitionEpochs) -> impl Iterator<Item = (Uuid, Vec<PartitionId>)> {
     held.iter()
         .map(|(topic, held)| (*topic, held.keys().copied().collect()))
 }

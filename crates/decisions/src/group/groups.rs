@@ -11,7 +11,7 @@ use crate::group::records::Record;
 use crate::group::size::LONGEST_TEXT;
 use crate::group::turn::Turn;
 use crate::group::{Client, Command, Reply, consumer};
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerId, Uuid};
@@ -200,9 +200,9 @@ impl Machine for Groups {
     type Reply = Reply;
     type Record = Record;
     type Timer = Timer;
-    type World = World;
+    type World = CoordinatorInputs;
 
-    fn decide(&mut self, world: &World, ticket: Ticket, command: Command) -> Decision<Groups> {
+    fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Groups> {
         let turn = &mut Turn::new(world);
         // `None` means that the handler replies by itself, possibly in a later turn, or that no client waits.
         let reply = match command {
@@ -271,7 +271,7 @@ impl Machine for Groups {
         }
     }
 
-    fn expire(&mut self, world: &World, timer: Timer) -> Decision<Groups> {
+    fn expire(&mut self, world: &CoordinatorInputs, timer: Timer) -> Decision<Groups> {
         let turn = &mut Turn::new(world);
         match &timer {
             Timer::Session(group, member) => {
@@ -341,7 +341,7 @@ impl Machine for Groups {
         self.offsets.end_transaction(producer, committed);
     }
 
-    fn loaded(&mut self, world: &World) -> Decision<Groups> {
+    fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Groups> {
         self.live = true;
         // Compaction may have kept the tombstone of a group but not its older records. Groups with offsets must exist.
         for group in self.offsets.groups() {

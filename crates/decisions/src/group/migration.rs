@@ -3,20 +3,24 @@
 
 use crate::group::classic::ClassicGroup;
 use crate::group::classic::member::Member as ClassicMember;
-use crate::group::consumer::member::{CurrentAssignment, Held, Member, MemberInfo, classic_metadata};
+use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, PartitionEpochs, classic_metadata};
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Refusal};
 use crate::group::embedded::Malformed;
 use crate::group::groups::Group;
 use crate::group::turn::Turn;
 use crate::group::{Groups, consumer, embedded};
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use std::sync::Arc;
 
 /// Converts a classic group. Its members keep their last assignment. Also returns the records and timers of the
 /// conversion.
-pub fn upgrade(world: &World, id: &CompactString, classic: &ClassicGroup) -> Result<(ConsumerGroup, Changes), Refusal> {
+pub fn upgrade(
+    world: &CoordinatorInputs,
+    id: &CompactString,
+    classic: &ClassicGroup,
+) -> Result<(ConsumerGroup, Changes), Refusal> {
     let members = classic.members().map(|member| upgraded(world, id, classic, member));
     let members: Vec<Member> = members.collect::<Result<_, Refusal>>()?;
     let (group, records) = ConsumerGroup::upgraded(world, id, classic.generation(), &members);
@@ -35,7 +39,7 @@ pub fn upgrade(world: &World, id: &CompactString, classic: &ClassicGroup) -> Res
 
 /// Converts one member. The generation becomes its member epoch, and it goes on using the classic protocol.
 fn upgraded(
-    world: &World,
+    world: &CoordinatorInputs,
     id: &CompactString,
     classic: &ClassicGroup,
     member: &ClassicMember,
@@ -45,7 +49,7 @@ fn upgraded(
         Malformed::Nonsense => surprised(),
     };
     let generation = classic.generation();
-    let mut assigned = Held::new();
+    let mut assigned = PartitionEpochs::new();
     // The member has never had an assignment, so it has no partitions.
     if !member.assignment.is_empty() {
         let assignment = embedded::assignment(&member.assignment).map_err(malformed)?;
@@ -128,7 +132,11 @@ impl Groups {
 }
 
 /// Makes the classic group. Each member is assigned its target partitions.
-fn downgraded(world: &World, group: &ConsumerGroup, downgrade: &Downgrade) -> Result<ClassicGroup, Malformed> {
+fn downgraded(
+    world: &CoordinatorInputs,
+    group: &ConsumerGroup,
+    downgrade: &Downgrade,
+) -> Result<ClassicGroup, Malformed> {
     let replaced = downgrade.joining.as_ref().map(|(_, replaced)| replaced);
     let stays = |member: &&Member| !downgrade.leaving.contains(&member.id) && Some(&member.id) != replaced;
     let joining = downgrade.joining.as_ref().map(|(member, _)| member);

@@ -1,7 +1,7 @@
 //! Computes the size of records. A change that does not fit into one batch must be refused before the state changes.
 
 use crate::group::records::Record;
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use ottla_base::machine::Written;
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
@@ -63,7 +63,7 @@ fn unsigned_varint(value: usize) -> usize {
 }
 
 /// Maximum number of bytes that the records of one command may take.
-pub fn most(world: &World) -> usize {
+pub fn most(world: &CoordinatorInputs) -> usize {
     world.largest_batch(TOPIC).saturating_sub(HEADER)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::group::records::Record;
 use crate::group::{Groups, size};
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use ottla_base::types::ErrorCode;
 
 /// A turn of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
@@ -10,7 +10,7 @@ pub type Turn<'a> = crate::turn::Turn<'a, Groups>;
 
 impl<'a> Turn<'a> {
     /// Begins a turn that may write one full batch to `__consumer_offsets`.
-    pub fn new(world: &'a World) -> Turn<'a> {
+    pub fn new(world: &'a CoordinatorInputs) -> Turn<'a> {
         Turn::with_room(world, size::most(world))
     }
 

@@ -1,7 +1,7 @@
 //! Runs a coordinator's state machine in tests, as the coordinator runtime does in production. Tests set the clock by
 //! hand; timers and the log are simulated.
 
-use crate::metadata::{Image, World};
+use crate::metadata::{CoordinatorInputs, Image};
 use bytes::Bytes;
 use ottla_base::clock::Uptime;
 use ottla_base::config::{BrokerConfig, Properties};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// A state machine with its simulated surroundings. Every record is committed at once.
 pub struct Driver<M: Machine> {
     pub machine: M,
-    pub world: World,
+    pub world: CoordinatorInputs,
     /// Key and value of each record that was written. `None` is a tombstone.
     pub log: Vec<(Bytes, Option<Bytes>)>,
     pub timers: BTreeMap<M::Timer, Uptime>,
@@ -26,7 +26,7 @@ pub struct Driver<M: Machine> {
     latest: u64,
 }
 
-impl<M: Machine<World = World> + Default> Driver<M>
+impl<M: Machine<World = CoordinatorInputs> + Default> Driver<M>
 where
     M::Record: Written,
 {
@@ -42,7 +42,7 @@ where
             .collect();
         let mut driver = Driver {
             machine: M::default(),
-            world: World {
+            world: CoordinatorInputs {
                 now: 1_000_000,
                 uptime: Uptime::default(),
                 image: Arc::new(Image::default()),

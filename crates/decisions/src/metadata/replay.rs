@@ -152,14 +152,14 @@ impl Replay {
                     .controllers
                     .insert(record.controller_id, Arc::new(Controller::from_record(record)));
             }
-            other => self.security(other),
+            other => self.apply_infallible(other),
         }
         Ok(())
     }
 
     /// Applies the records that cannot fail: quotas, credentials, ACLs and tokens, but also feature levels and producer
     /// ids.
-    fn security(&mut self, record: &MetadataRecord) {
+    fn apply_infallible(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::ClientQuota(record) => self.quota(record),
             MetadataRecord::UserScramCredential(record) => {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// Everything outside of a coordinator that its decisions depend on. The runtime passes it in with each command and
 /// timer, so the state machine itself reads no clock and no shared state.
-pub struct World {
+pub struct CoordinatorInputs {
     /// Wall-clock time, for timestamps.
     pub now: Timestamp,
     /// Monotonic time, for timeouts.
@@ -19,7 +19,7 @@ pub struct World {
     pub is_writable: bool,
 }
 
-impl World {
+impl CoordinatorInputs {
     /// Maximum size of a batch for this topic. A batch must also fit into a segment.
     pub fn largest_batch(&self, topic: &str) -> usize {
         let of_topic = |key: &str| -> Option<i32> { self.image.topic_config(topic)?.get(key)?.parse().ok() };

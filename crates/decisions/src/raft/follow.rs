@@ -6,7 +6,7 @@
 
 mod terms;
 
-pub use terms::{Answer, Effect, Fatal, KnownLeader, LocalLog, LogEnd, Question, Rules, Step};
+pub use terms::{Answer, Effect, Fatal, KnownLeader, LocalLog, LogEnd, ObserverSettings, Question, Step};
 
 use crate::raft::fetched::judge;
 use crate::raft::questions::Position;
@@ -34,7 +34,7 @@ struct Fetching {
 }
 
 /// The information about the leader that both Fetch and FetchSnapshot responses contain.
-struct Heard {
+struct LeaderHint {
     error: ErrorCode,
     leader: Option<NodeId>,
     epoch: LeaderEpoch,
@@ -44,9 +44,9 @@ struct Heard {
     presumed: Option<Address>,
 }
 
-/// The state of an observer. The name means only that it follows the log; it has no vote.
-pub struct Follower {
-    rules: Rules,
+/// The state of an observer. It follows the metadata log, and has no vote.
+pub struct QuorumObserver {
+    rules: ObserverSettings,
     /// The highest leader epoch that this node has seen.
     epoch: LeaderEpoch,
     leader: Option<KnownLeader>,
@@ -69,11 +69,11 @@ pub struct Follower {
     asked: Option<Address>,
 }
 
-impl Follower {
+impl QuorumObserver {
     /// `epoch` is the highest leader epoch that this node has seen. `floor` is the end offset of its latest snapshot,
     /// or 0.
-    pub fn new(rules: Rules, epoch: LeaderEpoch, floor: Offset) -> Follower {
-        Follower {
+    pub fn new(rules: ObserverSettings, epoch: LeaderEpoch, floor: Offset) -> QuorumObserver {
+        QuorumObserver {
             rules,
             epoch,
             leader: None,
@@ -204,13 +204,13 @@ impl Follower {
         Ok(effects)
     }
 
-    fn heard(&self, error: i16, (id, epoch): (NodeId, LeaderEpoch), address: Option<Address>) -> Heard {
+    fn heard(&self, error: i16, (id, epoch): (NodeId, LeaderEpoch), address: Option<Address>) -> LeaderHint {
         let error = ErrorCode::from_code(error);
         let voter = self.rules.voters.iter().find(|(voter, _)| *voter == id);
         let configured = voter.map(|(_, address)| address.clone());
         // Only the leader answers without an error. So if there is no error, the server that was asked is the leader.
         let asked = || self.asked.clone().filter(|_| error.is_none());
-        Heard {
+        LeaderHint {
             error,
             leader: (id >= 0).then_some(id),
             epoch,
@@ -220,7 +220,7 @@ impl Follower {
     }
 
     /// Updates the leader and the epoch from a response. Returns `true` if the rest of the response can be used.
-    fn learn(&mut self, now: Timestamp, heard: Heard) -> (Vec<Effect>, bool) {
+    fn learn(&mut self, now: Timestamp, heard: LeaderHint) -> (Vec<Effect>, bool) {
         // The server is behind this node, so what it says about the leader is out of date.
         if heard.epoch < self.epoch || heard.error == ErrorCode::UnknownLeaderEpoch {
             self.unanswered(now);

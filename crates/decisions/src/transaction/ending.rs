@@ -1,7 +1,7 @@
 //! EndTxn, transactions that the coordinator aborts by itself, and the steps until all partitions have received their
 //! markers.
 
-use crate::transaction::state::State;
+use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::transactions::marker;
 use crate::transaction::turn::Turn;
@@ -12,7 +12,7 @@ use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
 use tracing::warn;
 
 /// How to handle an EndTxn request.
-enum Verdict {
+enum EndTxnAction {
     /// The transaction has already ended with this outcome. The client may have missed the response.
     Done,
     /// Store the outcome, and then send the markers.
@@ -31,15 +31,15 @@ impl Transactions {
             judge_shared(known, end)
         };
         match judged {
-            Ok(Verdict::Done) if end.version >= OWN_EPOCHS => return Reply::Producer(known.producer),
+            Ok(EndTxnAction::Done) if end.version >= OWN_EPOCHS => return Reply::Producer(known.producer),
             // With a shared epoch, the request may be for a newer transaction that only a newer coordinator knows. So
             // write a record before answering: a coordinator that was replaced cannot commit it.
-            Ok(Verdict::Done) => {
+            Ok(EndTxnAction::Done) => {
                 let (producer, known) = (known.producer, known.clone());
                 let written = turn.write(&end.transactional_id, known, false);
                 return written.map_or_else(Reply::Refused, |()| Reply::Producer(producer));
             }
-            Ok(Verdict::Prepare) => {}
+            Ok(EndTxnAction::Prepare) => {}
             Err(error) => return Reply::Refused(error),
         }
         // Ending the transaction takes the last epoch of this producer id, so the producer needs a new id for the next
@@ -123,7 +123,7 @@ impl Transactions {
 
     /// Aborts a transaction that has been open for longer than its timeout.
     pub(in crate::transaction) fn timed_out(&mut self, turn: &mut Turn<'_>, id: &CompactString) {
-        let is_open = |known: &Transaction| known.state == State::Ongoing;
+        let is_open = |known: &Transaction| known.state == TransactionStatus::Ongoing;
         if holds(Rule::EndAbandoned)
             && self.known.get(id).is_some_and(is_open)
             && let Err(error) = self.abort(turn, id, None)
@@ -141,7 +141,7 @@ impl Transactions {
 }
 
 /// Checks EndTxn if each transaction has its own epoch, so that a delayed request cannot end a newer transaction.
-fn judge(known: &Transaction, end: &End) -> Result<Verdict, ErrorCode> {
+fn judge(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
     // Check this before the producer id. The producer may already use its next id, which becomes current here only when
     // the transaction is complete.
     if known.state.is_prepared() {
@@ -155,22 +155,24 @@ fn judge(known: &Transaction, end: &End) -> Result<Verdict, ErrorCode> {
     if asked.id != now.id && !of_last_producer {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    let is_ended = !matches!(known.state, State::Empty | State::Ongoing);
+    let is_ended = !matches!(known.state, TransactionStatus::Empty | TransactionStatus::Ongoing);
     let is_late = of_last_producer || next == Some(now.epoch);
     if asked != now && !(is_ended && is_late) {
         return Err(ErrorCode::ProducerFenced);
     }
     match (known.state, end.commit) {
-        (State::Ongoing, _) => Ok(Verdict::Prepare),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_late => Ok(Verdict::Done),
+        (TransactionStatus::Ongoing, _) => Ok(EndTxnAction::Prepare),
+        (TransactionStatus::CompleteCommit, true) | (TransactionStatus::CompleteAbort, false) if is_late => {
+            Ok(EndTxnAction::Done)
+        }
         // Aborting an empty transaction also gives the producer a new epoch.
-        (_, false) if !is_late => Ok(Verdict::Prepare),
+        (_, false) if !is_late => Ok(EndTxnAction::Prepare),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }
 
 /// Checks EndTxn if all transactions of a producer share an epoch.
-fn judge_shared(known: &Transaction, end: &End) -> Result<Verdict, ErrorCode> {
+fn judge_shared(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
     let Producer { id, epoch } = known.producer;
     if end.producer.id != id {
         return Err(ErrorCode::InvalidProducerIdMapping);
@@ -179,9 +181,11 @@ fn judge_shared(known: &Transaction, end: &End) -> Result<Verdict, ErrorCode> {
         return Err(ErrorCode::ProducerFenced);
     }
     match (known.state, end.commit) {
-        (State::Ongoing, _) => Ok(Verdict::Prepare),
-        (State::PrepareCommit | State::PrepareAbort, _) => Err(ErrorCode::ConcurrentTransactions),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(Verdict::Done),
+        (TransactionStatus::Ongoing, _) => Ok(EndTxnAction::Prepare),
+        (TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort, _) => {
+            Err(ErrorCode::ConcurrentTransactions)
+        }
+        (TransactionStatus::CompleteCommit, true) | (TransactionStatus::CompleteAbort, false) => Ok(EndTxnAction::Done),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }

@@ -6,7 +6,7 @@
 //! A hanging transaction holds back the last stable offset, so consumers with read_committed cannot get past it. After
 //! such a failure the broker asks the coordinator for the `Fate` of each open transaction, and writes the marker again.
 
-use crate::transaction::state::State;
+use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
 use compact_str::CompactString;
@@ -73,7 +73,7 @@ struct Ending {
 impl Ending {
     /// Reads the record with which the outcome of a transaction was decided.
     fn new(transaction: &Transaction) -> Ending {
-        let commit = transaction.state == State::PrepareCommit;
+        let commit = transaction.state == TransactionStatus::PrepareCommit;
         let has_own_epoch = transaction.version >= OWN_EPOCHS;
         let decided = i32::from(transaction.producer.epoch);
         // With a shared epoch, the record of a requested end has the epoch of the transaction. If the coordinator
@@ -193,10 +193,13 @@ impl Transactions {
         if let Some(fate) = ended {
             return fate;
         }
-        let is_committed = matches!(known.state, State::PrepareCommit | State::CompleteCommit);
+        let is_committed = matches!(
+            known.state,
+            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
+        );
         // The log begins with the latest record of each transactional id. If that transaction has ended, earlier ones
         // with the same epoch are unknown.
-        let is_over = !matches!(known.state, State::Empty | State::Ongoing);
+        let is_over = !matches!(known.state, TransactionStatus::Empty | TransactionStatus::Ongoing);
         if ahead == 0 && !owns_epoch && is_over && endings.is_none_or(|endings| endings.partitions.is_empty()) {
             return Fate::Unclear;
         }

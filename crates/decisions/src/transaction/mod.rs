@@ -34,7 +34,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 pub use hanging::{Fate, Unended};
-pub use state::State;
+pub use state::TransactionStatus;
 pub use transaction::{NO_EPOCH, NO_TIMEOUT, OWN_EPOCHS, Producer, SHARED_EPOCH};
 pub use transactions::{Timer, Transactions};
 
@@ -117,7 +117,7 @@ pub struct Filter {
 pub struct ListedTransaction {
     pub id: CompactString,
     pub producer_id: ProducerId,
-    pub state: State,
+    pub state: TransactionStatus,
 }
 
 /// One page of the list, and the transactional id with which the next page starts.

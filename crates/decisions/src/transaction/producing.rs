@@ -1,6 +1,6 @@
 //! InitProducerId and AddPartitionsToTxn.
 
-use crate::transaction::state::State;
+use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::{Partitions, Transaction};
 use crate::transaction::turn::Turn;
 use crate::transaction::{Begin, OWN_EPOCHS, Reply, Timer, Transactions};
@@ -30,7 +30,7 @@ impl Transactions {
             return Reply::Refused(ErrorCode::ProducerFenced);
         }
         // The client retries after CONCURRENT_TRANSACTIONS, and gets a new epoch once the old transaction is aborted.
-        if known.state == State::Ongoing {
+        if known.state == TransactionStatus::Ongoing {
             if known.is_exhausted() && begin.fresh.is_none() {
                 return Reply::NeedsProducerId;
             }
@@ -107,13 +107,15 @@ impl Transactions {
         }
         // With a shared epoch, the request may be for a newer transaction than the known one, so write a record in any
         // case. See `end`.
-        if known.state != State::Ongoing || are_known.contains(&false) || version < OWN_EPOCHS {
+        if known.state != TransactionStatus::Ongoing || are_known.contains(&false) || version < OWN_EPOCHS {
             let mut more = Partitions::new();
             for topic in request.topics {
                 more.entry(topic.name).or_default().extend(topic.partitions);
             }
             let next = known.with_partitions(more, version, turn.now());
-            let left = next.time_left(turn.now()).filter(|_| known.state != State::Ongoing);
+            let left = next
+                .time_left(turn.now())
+                .filter(|_| known.state != TransactionStatus::Ongoing);
             turn.write(&id, next, false)?;
             if let Some(left) = left {
                 turn.set_timer(Timer::Timeout(id), left);

@@ -3,7 +3,7 @@
 //! A key is the record type in two bytes and the transactional id. A value begins with its version in two bytes. Each
 //! record holds the whole state, so compaction needs to keep only the last one of each id.
 
-use crate::transaction::state::State;
+use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::{NO_EPOCH, Partitions, Producer, Transaction};
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -80,7 +80,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
         producer_epoch: transaction.producer.epoch,
         transaction_timeout_ms: transaction.timeout_ms,
         transaction_status: transaction.state.id(),
-        transaction_partitions: (transaction.state != State::Empty).then(|| partitions.collect()),
+        transaction_partitions: (transaction.state != TransactionStatus::Empty).then(|| partitions.collect()),
         transaction_last_update_timestamp_ms: transaction.updated,
         transaction_start_timestamp_ms: transaction.started,
         client_transaction_version: transaction.version,
@@ -102,7 +102,7 @@ fn read(value: TransactionLogValue) -> Result<Transaction, DecodeError> {
         next_producer_id: value.next_producer_id,
         last_epoch: NO_EPOCH,
         timeout_ms: value.transaction_timeout_ms,
-        state: State::from_id(value.transaction_status).ok_or(DecodeError::BadTag)?,
+        state: TransactionStatus::from_id(value.transaction_status).ok_or(DecodeError::BadTag)?,
         partitions,
         started: value.transaction_start_timestamp_ms,
         updated: value.transaction_last_update_timestamp_ms,

@@ -2,7 +2,7 @@
 
 /// State of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum State {
+pub enum TransactionStatus {
     /// The producer has its id and epoch, but has not begun a transaction yet.
     Empty,
     /// The producer has added at least one partition, and has not ended the transaction yet.
@@ -18,25 +18,25 @@ pub enum State {
 }
 
 /// Each state with its number in the log and its name in responses.
-const ALL: [(State, i8, &str); 6] = [
-    (State::Empty, 0, "Empty"),
-    (State::Ongoing, 1, "Ongoing"),
-    (State::PrepareCommit, 2, "PrepareCommit"),
-    (State::PrepareAbort, 3, "PrepareAbort"),
-    (State::CompleteCommit, 4, "CompleteCommit"),
-    (State::CompleteAbort, 5, "CompleteAbort"),
+const ALL: [(TransactionStatus, i8, &str); 6] = [
+    (TransactionStatus::Empty, 0, "Empty"),
+    (TransactionStatus::Ongoing, 1, "Ongoing"),
+    (TransactionStatus::PrepareCommit, 2, "PrepareCommit"),
+    (TransactionStatus::PrepareAbort, 3, "PrepareAbort"),
+    (TransactionStatus::CompleteCommit, 4, "CompleteCommit"),
+    (TransactionStatus::CompleteAbort, 5, "CompleteAbort"),
 ];
 
 /// States that exist in Kafka, but are never seen by a request.
 const FLEETING: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-impl State {
+impl TransactionStatus {
     /// The state's number in the log. It relies on the variants being declared in the order of those numbers.
     pub fn id(self) -> i8 {
         self as i8
     }
 
-    pub fn from_id(id: i8) -> Option<State> {
+    pub fn from_id(id: i8) -> Option<TransactionStatus> {
         ALL.into_iter().find(|known| known.1 == id).map(|known| known.0)
     }
 
@@ -50,17 +50,17 @@ impl State {
         FLEETING.contains(&name) || ALL.into_iter().any(|known| known.2 == name)
     }
 
-    pub fn prepared(commit: bool) -> State {
+    pub fn prepared(commit: bool) -> TransactionStatus {
         if commit {
-            State::PrepareCommit
+            TransactionStatus::PrepareCommit
         } else {
-            State::PrepareAbort
+            TransactionStatus::PrepareAbort
         }
     }
 
     /// Whether the outcome is decided and markers are being sent.
     pub fn is_prepared(self) -> bool {
-        matches!(self, State::PrepareCommit | State::PrepareAbort)
+        matches!(self, TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort)
     }
 }
 
@@ -72,10 +72,10 @@ mod tests {
     fn transaction_states_have_the_same_ids_as_in_kafka() {
         for (state, id, name) in ALL {
             assert_eq!((state.id(), state.name()), (id, name));
-            assert_eq!(State::from_id(id), Some(state));
-            assert!(State::is_name(name));
+            assert_eq!(TransactionStatus::from_id(id), Some(state));
+            assert!(TransactionStatus::is_name(name));
         }
-        assert_eq!(State::from_id(6), None);
-        assert!(State::is_name("Dead") && !State::is_name("dead"));
+        assert_eq!(TransactionStatus::from_id(6), None);
+        assert!(TransactionStatus::is_name("Dead") && !TransactionStatus::is_name("dead"));
     }
 }

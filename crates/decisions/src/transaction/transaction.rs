@@ -5,7 +5,7 @@
 //! matching Complete state. Epochs have only 16 bits. When they are used up, the transactional id gets a new producer
 //! id and starts again at epoch 0.
 
-use crate::transaction::state::State;
+use crate::transaction::state::TransactionStatus;
 use compact_str::CompactString;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{NO_PRODUCER_ID, NO_TIMESTAMP, PartitionId, ProducerEpoch, ProducerId, Timestamp};
@@ -44,7 +44,7 @@ pub struct Transaction {
     pub last_epoch: ProducerEpoch,
     /// How long a transaction may stay open, as the producer asked for with InitProducerId.
     pub timeout_ms: i32,
-    pub state: State,
+    pub state: TransactionStatus,
     /// Partitions of the transaction. Once the outcome is decided, only those that have not received their marker
     /// yet. Removing them writes no record.
     pub partitions: Partitions,
@@ -68,7 +68,7 @@ impl Transaction {
             next_producer_id: NO_PRODUCER_ID,
             last_epoch: NO_EPOCH,
             timeout_ms,
-            state: State::Empty,
+            state: TransactionStatus::Empty,
             partitions: Partitions::new(),
             started: NO_TIMESTAMP,
             updated: NO_TIMESTAMP,
@@ -89,7 +89,7 @@ impl Transaction {
 
     /// Whether a transaction has begun and is not complete. The transactional id must not expire meanwhile.
     pub fn is_under_way(&self) -> bool {
-        self.state == State::Ongoing || self.state.is_prepared()
+        self.state == TransactionStatus::Ongoing || self.state.is_prepared()
     }
 
     /// Time until the transaction times out. `None` if it has no timeout.
@@ -114,7 +114,7 @@ impl Transaction {
 
     /// The common part of all steps: a copy with the new state and time, which remembers the current producer id as the
     /// previous one.
-    fn step(&self, state: State, now: Timestamp) -> Transaction {
+    fn step(&self, state: TransactionStatus, now: Timestamp) -> Transaction {
         Transaction {
             previous_producer_id: self.producer.id,
             state,
@@ -129,7 +129,7 @@ impl Transaction {
             timeout_ms,
             partitions: Partitions::new(),
             started: NO_TIMESTAMP,
-            ..self.step(State::Empty, now)
+            ..self.step(TransactionStatus::Empty, now)
         }
     }
 
@@ -163,8 +163,8 @@ impl Transaction {
 
     /// AddPartitionsToTxn: adds partitions, and begins a transaction if none is open.
     pub fn with_partitions(&self, more: Partitions, version: i16, now: Timestamp) -> Transaction {
-        let mut next = self.step(State::Ongoing, now);
-        if self.state != State::Ongoing {
+        let mut next = self.step(TransactionStatus::Ongoing, now);
+        if self.state != TransactionStatus::Ongoing {
             next.started = now;
         }
         for (topic, partitions) in more {
@@ -183,7 +183,7 @@ impl Transaction {
         next_producer_id: Option<ProducerId>,
         now: Timestamp,
     ) -> Transaction {
-        let mut next = self.step(State::prepared(commit), now);
+        let mut next = self.step(TransactionStatus::prepared(commit), now);
         if version >= OWN_EPOCHS && holds(Rule::BumpEpochs) {
             next.take_next_epoch();
             // A producer never gets the highest epoch.
@@ -194,7 +194,7 @@ impl Transaction {
                 .unwrap_or(NO_PRODUCER_ID);
         }
         // The producer ends a transaction that it never began.
-        if self.state != State::Ongoing {
+        if self.state != TransactionStatus::Ongoing {
             next.started = now;
         }
         next.version = version;
@@ -218,8 +218,8 @@ impl Transaction {
     /// Completes the transaction after all partitions have received their markers.
     pub fn completed(&self, now: Timestamp) -> Transaction {
         let state = match self.state {
-            State::PrepareCommit => State::CompleteCommit,
-            _ => State::CompleteAbort,
+            TransactionStatus::PrepareCommit => TransactionStatus::CompleteCommit,
+            _ => TransactionStatus::CompleteAbort,
         };
         let mut next = self.step(state, now);
         next.producer = self.goes_on_as();

@@ -1,10 +1,10 @@
 //! All transactional ids of one partition of `__transaction_state`. Passes commands, timers and records to the right
 //! one.
 
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use crate::transaction::hanging::Endings;
 use crate::transaction::records::Record;
-use crate::transaction::state::State;
+use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::turn::Turn;
 use crate::transaction::{Command, Marker, Producer, Reply};
@@ -90,7 +90,7 @@ pub fn marker(id: &CompactString, transaction: &Transaction) -> Marker {
         transactional_id: id.clone(),
         producer: transaction.producer,
         decided: transaction.updated,
-        commit: transaction.state == State::PrepareCommit,
+        commit: transaction.state == TransactionStatus::PrepareCommit,
         version: transaction.version,
         partitions: partitions.collect(),
     }
@@ -101,9 +101,9 @@ impl Machine for Transactions {
     type Reply = Reply;
     type Record = Record;
     type Timer = Timer;
-    type World = World;
+    type World = CoordinatorInputs;
 
-    fn decide(&mut self, world: &World, ticket: Ticket, command: Command) -> Decision<Transactions> {
+    fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Transactions> {
         let turn = &mut Turn::new(world);
         let reply = match command {
             Command::Begin(begin) => Some(self.begin(turn, &begin)),
@@ -142,7 +142,7 @@ impl Machine for Transactions {
         }
     }
 
-    fn expire(&mut self, world: &World, timer: Timer) -> Decision<Transactions> {
+    fn expire(&mut self, world: &CoordinatorInputs, timer: Timer) -> Decision<Transactions> {
         let turn = &mut Turn::new(world);
         match timer {
             Timer::Timeout(id) => self.timed_out(turn, &id),
@@ -162,7 +162,7 @@ impl Machine for Transactions {
         };
         if self.is_loaded {
             // A transaction that times out during the start must not hide how earlier ones have ended.
-            if matches!(transaction.state, State::Empty | State::Ongoing) {
+            if matches!(transaction.state, TransactionStatus::Empty | TransactionStatus::Ongoing) {
                 self.endings.remove(&transaction.producer.id);
             }
         } else {
@@ -183,11 +183,11 @@ impl Machine for Transactions {
         self.known.insert(id.clone(), transaction.clone());
     }
 
-    fn loaded(&mut self, world: &World) -> Decision<Transactions> {
+    fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {
         self.is_loaded = true;
         let turn = &mut Turn::new(world);
         for (id, known) in &self.known {
-            if known.state == State::Ongoing
+            if known.state == TransactionStatus::Ongoing
                 && let Some(left) = known.time_left(turn.now())
             {
                 turn.set_timer(Timer::Timeout(id.clone()), left);

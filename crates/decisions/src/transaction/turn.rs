@@ -1,6 +1,6 @@
 //! Input and output of one command or timer of the transaction coordinator.
 
-use crate::metadata::{World, feature};
+use crate::metadata::{CoordinatorInputs, feature};
 use crate::transaction::records::Record;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Transactions};
@@ -17,7 +17,7 @@ const LONGEST_ID: usize = i16::MAX as usize;
 pub type Turn<'a> = crate::turn::Turn<'a, Transactions>;
 
 impl<'a> Turn<'a> {
-    pub fn new(world: &'a World) -> Turn<'a> {
+    pub fn new(world: &'a CoordinatorInputs) -> Turn<'a> {
         Turn::with_room(world, world.largest_batch(TOPIC))
     }
 

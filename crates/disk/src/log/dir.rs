@@ -169,12 +169,12 @@ impl Dir {
     /// Reads a checkpoint file. An unreadable one counts as missing and adds a warning.
     pub(crate) fn checkpoint(&self, name: &'static str, warnings: &mut Vec<String>) -> io::Result<Offsets> {
         match checkpoint::read(&self.path.join(name))? {
-            checkpoint::Read::Offsets(offsets) => {
+            checkpoint::CheckpointContent::Offsets(offsets) => {
                 self.checkpoints.lock().insert(name, offsets.clone());
                 Ok(offsets)
             }
-            checkpoint::Read::Missing => Ok(Offsets::new()),
-            checkpoint::Read::Noise => {
+            checkpoint::CheckpointContent::Missing => Ok(Offsets::new()),
+            checkpoint::CheckpointContent::Noise => {
                 warnings.push(format!(
                     "{}/{name} cannot be read and is made anew",
                     self.path.display()

@@ -57,12 +57,12 @@ pub struct Extents {
     file: Option<File>,
     /// Whether an earlier process left the file, and the page cache still holds everything that was written.
     is_intact: bool,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<UnusedRows>>,
 }
 
 /// The rows of the file that no open log uses.
 #[derive(Default)]
-struct State {
+struct UnusedRows {
     /// Number of mapped parts of the file. The rows keep the mappings alive.
     parts: usize,
     /// Rows of an earlier process, for logs that are not open yet.
@@ -90,7 +90,7 @@ impl Extents {
         let mut open = File::options();
         let file = open.read(true).write(true).create(true).truncate(false).open(&path)?;
         let parts = file.metadata()?.len() / BYTES_AT_ONCE as u64;
-        let mut state = State::default();
+        let mut state = UnusedRows::default();
         for _ in 0..parts {
             state.show_next(&file)?;
         }
@@ -163,7 +163,7 @@ impl Extents {
     }
 }
 
-impl State {
+impl UnusedRows {
     fn grow(&mut self, file: &File) -> io::Result<()> {
         // Zeros are written, instead of only extending the file: if the disk is full, a later store to the mapped
         // memory would kill the process.
@@ -175,7 +175,7 @@ impl State {
     /// Maps the next part of the file, and sorts its rows into used and free ones.
     fn show_next(&mut self, file: &File) -> io::Result<()> {
         let from = (self.parts * BYTES_AT_ONCE) as u64;
-        let part = Arc::new(SharedCells::show(file, from, ROWS_AT_ONCE * ROW)?);
+        let part = Arc::new(SharedCells::map(file, from, ROWS_AT_ONCE * ROW)?);
         for first in (0..ROWS_AT_ONCE).rev().map(|row| row * ROW) {
             let row = Row {
                 part: part.clone(),
@@ -238,7 +238,7 @@ impl Row {
 pub struct OwnExtent {
     row: Row,
     is_retired: AtomicBool,
-    rows: Arc<Mutex<State>>,
+    rows: Arc<Mutex<UnusedRows>>,
 }
 
 impl OwnExtent {

@@ -362,8 +362,8 @@ impl LogDirs {
         now: Timestamp,
     ) -> io::Result<Opened> {
         let told = match partition_metadata::read(&path.join(folder::METADATA))? {
-            partition_metadata::Read::TopicId(id) => Some(id),
-            partition_metadata::Read::Missing | partition_metadata::Read::Noise => None,
+            partition_metadata::MetadataContent::TopicId(id) => Some(id),
+            partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => None,
         };
         let known = catalogue.topic_id(&found.topic, found.partition, told);
         let Some(topic_id) = known.filter(|id| told.is_none_or(|told| told == *id)) else {

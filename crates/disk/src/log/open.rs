@@ -172,12 +172,12 @@ impl Opening<'_> {
     fn identity(&mut self, fresh: bool) -> io::Result<()> {
         let path = self.folder.named(folder::METADATA);
         match partition_metadata::read(&path)? {
-            partition_metadata::Read::TopicId(id) if id == self.place.topic_id => Ok(()),
-            partition_metadata::Read::TopicId(id) => Err(io::Error::new(
+            partition_metadata::MetadataContent::TopicId(id) if id == self.place.topic_id => Ok(()),
+            partition_metadata::MetadataContent::TopicId(id) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("the folder belongs to topic id {id}, not to {}", self.place.topic_id),
             )),
-            partition_metadata::Read::Missing | partition_metadata::Read::Noise => {
+            partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => {
                 // A folder without segments was created just now, so a missing file is no surprise.
                 if !fresh {
                     // Nothing proves that these records belong to this topic and not to an earlier one of the same

@@ -344,7 +344,7 @@ impl Log {
     /// Reports the log's current extent again after records were removed. The caller holds the writer lock.
     pub(crate) fn tell_extent(&self) {
         if let Some(own) = &self.extent {
-            own.tell(self.reach());
+            own.tell(self.current_extent());
         }
     }
 
@@ -362,7 +362,7 @@ impl Log {
     }
 
     /// The current extent of the log: its bytes, its end offset and its number of aborted transactions.
-    pub(crate) fn reach(&self) -> Extent {
+    pub(crate) fn current_extent(&self) -> Extent {
         self.extent_of(self.segments().iter())
     }
 
@@ -382,7 +382,7 @@ impl Log {
 
     /// Number of aborted transactions in the indexes of all segments.
     pub(crate) fn listed_aborted(&self) -> u64 {
-        self.reach().aborted
+        self.current_extent().aborted
     }
 
     /// Moves the high watermark forward, but never past the log end offset. Returns the new high watermark.

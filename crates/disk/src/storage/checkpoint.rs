@@ -33,7 +33,7 @@ pub type Offsets = HashMap<TopicPartition, Offset>;
 
 /// Content of a checkpoint file.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Read {
+pub enum CheckpointContent {
     Offsets(Offsets),
     /// There is no file, or it is empty.
     Missing,
@@ -41,13 +41,13 @@ pub enum Read {
     Noise,
 }
 
-pub fn read(path: &Path) -> io::Result<Read> {
+pub fn read(path: &Path) -> io::Result<CheckpointContent> {
     match read_small(path, MAX_BYTES) {
-        Ok(None) => Ok(Read::Missing),
+        Ok(None) => Ok(CheckpointContent::Missing),
         // Kafka creates the file before it writes to it.
-        Ok(Some(bytes)) if bytes.is_empty() => Ok(Read::Missing),
-        Ok(Some(bytes)) => Ok(decode(&bytes).map_or(Read::Noise, Read::Offsets)),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Read::Noise),
+        Ok(Some(bytes)) if bytes.is_empty() => Ok(CheckpointContent::Missing),
+        Ok(Some(bytes)) => Ok(decode(&bytes).map_or(CheckpointContent::Noise, CheckpointContent::Offsets)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(CheckpointContent::Noise),
         Err(error) => Err(error),
     }
 }
@@ -91,17 +91,17 @@ mod tests {
     fn offset_checkpoints_are_read_back_and_invalid_ones_are_detected() {
         let folder = TestFolder::make();
         let path = folder.path().join(HIGH_WATERMARKS);
-        assert_eq!(read(&path).unwrap(), Read::Missing);
+        assert_eq!(read(&path).unwrap(), CheckpointContent::Missing);
         let offsets = Offsets::from([(("a".into(), 0), 5), (("b".into(), 12), 1 << 40)]);
         write(&path, &offsets).unwrap();
-        assert_eq!(read(&path).unwrap(), Read::Offsets(offsets));
+        assert_eq!(read(&path).unwrap(), CheckpointContent::Offsets(offsets));
         for (bytes, expected) in [
-            (&b""[..], Read::Missing),
-            (b"0\n0\n", Read::Offsets(Offsets::new())),
-            (b"0\n1\n", Read::Noise),
-            (b"0\n1\na b c\n", Read::Noise),
-            (b"0\n1\na 1 2 3\n", Read::Noise),
-            (b"\xff\x00noise", Read::Noise),
+            (&b""[..], CheckpointContent::Missing),
+            (b"0\n0\n", CheckpointContent::Offsets(Offsets::new())),
+            (b"0\n1\n", CheckpointContent::Noise),
+            (b"0\n1\na b c\n", CheckpointContent::Noise),
+            (b"0\n1\na 1 2 3\n", CheckpointContent::Noise),
+            (b"\xff\x00noise", CheckpointContent::Noise),
         ] {
             std::fs::write(&path, bytes).unwrap();
             assert_eq!(read(&path).unwrap(), expected, "{bytes:?}");

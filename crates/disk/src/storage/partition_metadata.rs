@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// Content of `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Read {
+pub enum MetadataContent {
     TopicId(Uuid),
     Missing,
     /// The file exists, but cannot be parsed.
@@ -20,14 +20,14 @@ pub fn encode(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-pub fn read(path: &Path) -> io::Result<Read> {
+pub fn read(path: &Path) -> io::Result<MetadataContent> {
     let bytes = match read_small(path, 1024) {
-        Ok(None) => return Ok(Read::Missing),
+        Ok(None) => return Ok(MetadataContent::Missing),
         Ok(Some(bytes)) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(Read::Noise),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(MetadataContent::Noise),
         Err(error) => return Err(error),
     };
-    Ok(decode(&bytes).map_or(Read::Noise, Read::TopicId))
+    Ok(decode(&bytes).map_or(MetadataContent::Noise, MetadataContent::TopicId))
 }
 
 /// Writes the file. This is not atomic: an incomplete file is unreadable, and is rebuilt from the cluster metadata.
@@ -53,13 +53,13 @@ mod tests {
     fn partition_metadata_files_have_the_format_of_kafka() {
         let folder = TestFolder::make();
         let path = folder.path().join("partition.metadata");
-        assert_eq!(read(&path).unwrap(), Read::Missing);
+        assert_eq!(read(&path).unwrap(), MetadataContent::Missing);
         write(&path, Uuid::ONE).unwrap();
         assert_eq!(
             std::fs::read(&path).unwrap(),
             b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"
         );
-        assert_eq!(read(&path).unwrap(), Read::TopicId(Uuid::ONE));
+        assert_eq!(read(&path).unwrap(), MetadataContent::TopicId(Uuid::ONE));
         for noise in [
             &b""[..],
             b"version: 1\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ",
@@ -67,7 +67,7 @@ mod tests {
             b"\xff",
         ] {
             std::fs::write(&path, noise).unwrap();
-            assert_eq!(read(&path).unwrap(), Read::Noise, "{noise:?}");
+            assert_eq!(read(&path).unwrap(), MetadataContent::Noise, "{noise:?}");
         }
     }
 }

@@ -47,7 +47,7 @@ pub struct Segment {
     pub txn_index: TxnIndex,
     /// Bytes of complete batches. The file may be longer, because of preallocation or a write that is under way.
     size: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<WriterState>,
     damage: RwLock<Vec<Damage>>,
     /// Whether the files were renamed to `.deleted`.
     aside: Aside,
@@ -55,7 +55,7 @@ pub struct Segment {
 
 /// State of the segment that only its writer changes.
 #[derive(Clone, Copy, Debug)]
-struct State {
+struct WriterState {
     /// Bytes since the last index entry.
     since_index: u64,
     /// The largest timestamp so far, with the last offset of its batch. `None` if it was not looked up yet.
@@ -113,7 +113,7 @@ impl Segment {
             time_index: TimeIndex::new(folder, base_offset, pool),
             txn_index: TxnIndex::new(folder, base_offset, pool),
             size: AtomicU64::new(size),
-            state: Mutex::new(State {
+            state: Mutex::new(WriterState {
                 since_index: 0,
                 largest: (size == 0).then_some(TimeEntry {
                     timestamp: NO_TIMESTAMP,
@@ -172,7 +172,7 @@ impl Segment {
         self.log.get(|| self.log_path())
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WriterState> {
         self.state.lock()
     }
 
@@ -207,7 +207,13 @@ impl Segment {
 
     /// Adds an index entry by Kafka's rule: just before a batch, if more than `index.interval.bytes` were written since
     /// the last entry.
-    fn index_batch(&self, state: &mut State, header: &BatchHeader, position: u64, layout: &Layout) -> io::Result<()> {
+    fn index_batch(
+        &self,
+        state: &mut WriterState,
+        header: &BatchHeader,
+        position: u64,
+        layout: &Layout,
+    ) -> io::Result<()> {
         if state.since_index > u64::from(layout.index_interval_bytes) {
             let entry = OffsetEntry {
                 last_offset: header.last_offset(),

@@ -9,7 +9,7 @@ use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::consumer::Pattern;
-use ottla_decisions::transaction::{Filter, Listed, State};
+use ottla_decisions::transaction::{Filter, Listed, TransactionStatus};
 use ottla_schema::list_transactions_request::ListTransactionsRequest;
 use ottla_schema::list_transactions_response::{ListTransactionsResponse, TransactionState};
 use std::sync::Arc;
@@ -33,7 +33,10 @@ pub async fn handle(
         return refuse(ErrorCode::InvalidRegularExpression);
     };
     // A state that does not exist is no error. It is only reported back in the response.
-    let unknown_state_filters = request.state_filters.iter().filter(|name| !State::is_name(name));
+    let unknown_state_filters = request
+        .state_filters
+        .iter()
+        .filter(|name| !TransactionStatus::is_name(name));
     let unknown_state_filters = unknown_state_filters.cloned().collect();
     let filter = Filter {
         states: request.state_filters.into_iter().collect(),

@@ -11,7 +11,7 @@ use ottla_base::machine::{Machine, Written};
 use ottla_base::record::compress::Compression;
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
 use ottla_decisions::group::hash;
-use ottla_decisions::metadata::{Changes, Image, World};
+use ottla_decisions::metadata::{Changes, CoordinatorInputs, Image};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -29,8 +29,8 @@ pub struct Host {
 
 impl Host {
     /// Builds the view of the cluster that a coordinator gets with each command.
-    fn world(&self, partition: &Partition) -> World {
-        World {
+    fn world(&self, partition: &Partition) -> CoordinatorInputs {
+        CoordinatorInputs {
             now: self.clock.now(),
             uptime: self.clock.uptime(),
             // A coordinator takes topics that are missing in its image for deleted ones and drops their offsets. So the
@@ -65,7 +65,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
     /// Runs a state machine from `machine` for each partition of the topic `name` that this broker comes to lead.
     pub fn new(name: &'static str, machine: fn() -> M, host: &Host, tuning: Tuning) -> Topic<M>
     where
-        M: Machine<World = World>,
+        M: Machine<World = CoordinatorInputs>,
     {
         let of_world = host.clone();
         let maker = Maker {

@@ -27,7 +27,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::{Instant, TcpListener};
 use ottla_remote::client::Client;
-use ottla_remote::client::settings::Settings;
+use ottla_remote::client::settings::ClientSettings;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Watched {
     /// Creates a client for the cluster of this node.
     fn client(&self, patience: Duration) -> Client {
         let config = self.services.metadata.config();
-        let settings = Settings {
+        let settings = ClientSettings {
             bootstrap: vec![self.own.clone()],
             controllers: false,
             home: Some(self.own.clone()),

@@ -19,7 +19,7 @@ use ottla_base::locks::{Mutex, MutexGuard};
 use ottla_base::system;
 use ottla_base::system::{JoinHandle, Worker};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
-use ottla_decisions::controller::{Controller, Moment, Outcome, Random, Refusal, Settings};
+use ottla_decisions::controller::{Controller, ControllerSettings, Moment, Outcome, Random, Refusal};
 use ottla_decisions::metadata::{Endpoint, Image, VersionRange};
 use ottla_decisions::raft::observers::Observers;
 use std::collections::{BTreeMap, VecDeque};
@@ -189,7 +189,7 @@ impl Quorum {
             endpoints: identity.endpoints,
             directory: identity.directory,
         };
-        let settings = Settings {
+        let settings = ControllerSettings {
             cluster_id: identity.cluster_id,
             features: identity.features,
             kraft_version: store.kraft_version(end - 1),

@@ -19,7 +19,7 @@ use ottla_base::critical_task;
 use ottla_base::system;
 use ottla_base::system::{Instant, JoinHandle};
 use ottla_base::types::{Offset, Timestamp, Uuid};
-use ottla_decisions::raft::follow::{Answer, Effect, Follower, Question, Rules, Step};
+use ottla_decisions::raft::follow::{Answer, Effect, ObserverSettings, Question, QuorumObserver, Step};
 use ottla_decisions::raft::questions::{Asker, Versions};
 use ottla_disk::log::LogLocation;
 use ottla_remote::peers::entrance::Entrance;
@@ -43,8 +43,8 @@ const COMPLAINTS: usize = 100;
 pub struct RemoteSettings {
     /// How to connect and log in to controllers.
     entrance: Entrance,
-    /// The settings of `Follower`: where the controllers are, and how long to wait for them.
-    rules: Rules,
+    /// The settings of `QuorumObserver`: where the controllers are, and how long to wait for them.
+    rules: ObserverSettings,
     store: StoreSettings,
     snapshots: SnapshotLimits,
     request_timeout: Duration,
@@ -59,7 +59,7 @@ impl RemoteSettings {
             .min(config.controller_quorum_request_timeout_ms());
         RemoteSettings {
             entrance: Entrance::to_controllers(config),
-            rules: Rules {
+            rules: ObserverSettings {
                 asker: Asker {
                     node_id: config.node_id,
                     cluster_id: cluster_id.into(),
@@ -175,7 +175,7 @@ impl RemoteLog {
             failure: failure.subscribe(),
         }));
         let following = Following {
-            follower: Follower::new(rules, store.greatest_epoch()?, store.floor()),
+            follower: QuorumObserver::new(rules, store.greatest_epoch()?, store.floor()),
             peer: ControllerPeer::new(entrance, client_id, request_timeout),
             store,
             clock: clock.clone(),
@@ -227,7 +227,7 @@ impl Drop for RemoteLog {
 
 /// State of the task that follows the quorum leader.
 struct Following {
-    follower: Follower,
+    follower: QuorumObserver,
     peer: ControllerPeer,
     store: Arc<ObserverStore>,
     clock: SharedClock,

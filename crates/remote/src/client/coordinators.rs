@@ -35,8 +35,8 @@ impl Client {
         loop {
             let coordinator = self.coordinator(call, of).await?;
             match self.ask_leader(last, call, coordinator, request).await {
-                Ok(answer) if !is_moving(ErrorCode::from_code(error(&answer))) => return Ok(answer),
-                Err(failure) if !is_moving(failure.code) => return Err(failure),
+                Ok(answer) if !is_retriable(ErrorCode::from_code(error(&answer))) => return Ok(answer),
+                Err(failure) if !is_retriable(failure.code) => return Err(failure),
                 _ => {}
             }
             if Instant::now() + BACKOFF >= until {
@@ -52,7 +52,7 @@ impl Client {
         let until = Instant::now() + self.settings.patience;
         loop {
             match self.find_coordinator(call, of).await {
-                Err(failure) if is_moving(failure.code) => {}
+                Err(failure) if is_retriable(failure.code) => {}
                 found => return found,
             }
             if Instant::now() + BACKOFF >= until {
@@ -106,7 +106,7 @@ impl Client {
 
 /// Whether a request to a coordinator may succeed later, possibly on another broker: the coordinator has moved, is
 /// loading or unreachable, or is still ending an earlier transaction.
-pub fn is_moving(error: ErrorCode) -> bool {
+pub fn is_retriable(error: ErrorCode) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator,
     };

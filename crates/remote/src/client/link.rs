@@ -1,6 +1,6 @@
 //! A connection to one broker, with the request versions that the broker supports.
 
-use crate::client::settings::Settings;
+use crate::client::settings::ClientSettings;
 use crate::peers::connection::Connection;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -20,7 +20,7 @@ pub struct Link {
 
 impl Link {
     /// Connects, logs in if that is configured, and asks for the supported versions.
-    pub async fn open(address: &Address, settings: &Settings) -> io::Result<Link> {
+    pub async fn open(address: &Address, settings: &ClientSettings) -> io::Result<Link> {
         let security = if settings.home.as_ref() == Some(address) {
             &settings.security.at_home()
         } else {

@@ -15,7 +15,7 @@ pub mod settings;
 
 use crate::client::failure::Failure;
 use crate::client::link::Link;
-use crate::client::settings::Settings;
+use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
 use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
@@ -51,7 +51,7 @@ pub enum To {
 
 /// A client of one cluster. It sends one request at a time, and keeps one connection to each address that has answered.
 pub struct Client {
-    settings: Settings,
+    settings: ClientSettings,
     /// Known nodes of the cluster: brokers, or controllers if the client talks to controllers.
     brokers: Vec<(NodeId, Address)>,
     /// From the last DescribeCluster response. Only used if the client talks to controllers.
@@ -63,7 +63,7 @@ pub struct Client {
 
 impl Client {
     /// Connects to nothing until the first request.
-    pub fn new(settings: Settings) -> Client {
+    pub fn new(settings: ClientSettings) -> Client {
         Client {
             settings,
             brokers: Vec::new(),

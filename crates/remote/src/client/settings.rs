@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The settings of a client.
 #[derive(Clone)]
-pub struct Settings {
+pub struct ClientSettings {
     pub bootstrap: Vec<Address>,
     /// Whether the bootstrap servers are controllers.
     pub controllers: bool,
@@ -28,10 +28,10 @@ pub struct Settings {
     pub connect_patience: Duration,
 }
 
-impl Settings {
+impl ClientSettings {
     /// `usual_id` is the default client id. An error is one line for the user. This call may block, because the login
     /// may need a token from an identity provider.
-    pub fn new(bootstrap: &str, given: &Properties, usual_id: &str) -> Result<Settings, String> {
+    pub fn new(bootstrap: &str, given: &Properties, usual_id: &str) -> Result<ClientSettings, String> {
         let milliseconds = |key: &str, usual: u64| match given.get(key) {
             None => Ok(Duration::from_millis(usual)),
             Some(text) => text
@@ -42,7 +42,7 @@ impl Settings {
         };
         let login = Login::of_client(given)?;
         login.as_ref().map_or(Ok(()), Login::check)?;
-        Ok(Settings {
+        Ok(ClientSettings {
             bootstrap: servers(bootstrap)?,
             controllers: false,
             home: None,

@@ -4,11 +4,11 @@
 //! store and the same `sasl.jaas.config` serve both for accepting connections and for opening them.
 
 use crate::peers::connection::Connection;
-use crate::peers::login::{Keys, Login};
+use crate::peers::login::{ConfigValues, Login};
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::mechanism_key;
 use ottla_base::config::voters::Address;
-use ottla_base::tls::Way;
+use ottla_base::tls::ListenerAccess;
 use std::io;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Entrance {
     /// Supplies the listener's current TLS stores.
-    way: Way,
+    way: ListenerAccess,
     /// The login, or why the configured login is invalid.
     login: Result<Option<Login>, String>,
 }
@@ -71,7 +71,7 @@ fn login(config: &BrokerConfig, listener: &str, mechanism: Option<&str>) -> Resu
     let key = mechanism_key(listener, mechanism, "sasl.jaas.config");
     let service = config.listener_value(listener, "sasl.kerberos.service.name");
     let service = service.map_err(|error| error.to_string())?;
-    let keys = Keys {
+    let keys = ConfigValues {
         tokens: &|options| config.own_tokens(listener, options),
         service: service.as_text(),
     };

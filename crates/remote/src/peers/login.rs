@@ -77,7 +77,7 @@ impl std::fmt::Debug for Login {
 type Tokens<'a> = &'a dyn Fn(&BTreeMap<String, String>) -> Result<Arc<Wallet>, String>;
 
 /// Values of the configuration that the options in `sasl.jaas.config` may refer to.
-pub(super) struct Keys<'a> {
+pub(super) struct ConfigValues<'a> {
     pub tokens: Tokens<'a>,
     /// `sasl.kerberos.service.name`
     #[cfg_attr(
@@ -89,7 +89,12 @@ pub(super) struct Keys<'a> {
 
 impl Login {
     /// `key` is the configuration key that contains `jaas`. It is used in error messages.
-    pub(super) fn new(mechanism: &str, key: &str, jaas: Option<&String>, keys: &Keys<'_>) -> Result<Login, String> {
+    pub(super) fn new(
+        mechanism: &str,
+        key: &str,
+        jaas: Option<&String>,
+        keys: &ConfigValues<'_>,
+    ) -> Result<Login, String> {
         let known = Mechanism::from_name(mechanism).ok_or_else(|| match missing(mechanism) {
             Some(reason) => reason.to_owned(),
             None => format!(
@@ -199,7 +204,7 @@ impl Login {
             return Ok(None);
         }
         let mechanism = given.get("sasl.mechanism").map_or("GSSAPI", |name| name.trim());
-        let keys = Keys {
+        let keys = ConfigValues {
             tokens: &|options| tokens_of_client(given, options),
             service: given.get("sasl.kerberos.service.name").map(|name| name.trim()),
         };

@@ -5,7 +5,7 @@
 //! partitions itself and reads exactly the range in `--offset` (`places.rs`).
 
 use crate::cli::image::rpk::flags::Flags;
-use crate::cli::image::rpk::layout::{Piece, Shown};
+use crate::cli::image::rpk::layout::{Piece, PrintableRecord};
 use crate::cli::image::rpk::places::{Bounds, OffsetBound, Span};
 use crate::cli::image::rpk::{cannot, client, layout, places, to_brokers};
 use crate::containers::redpanda::Keys;
@@ -15,7 +15,7 @@ use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_remote::client::Client;
 use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::Settings;
+use ottla_remote::client::consumer::settings::ConsumerSettings;
 use ottla_remote::client::consumer::{Consumer, Start};
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
@@ -52,7 +52,7 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Prints records until `--num` or the end of the range is reached, or until a signal arrives. In each case the
 /// consumer is closed properly, so that it leaves its group.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
-    let form = Form::new(flags).map_err(Ended::failed)?;
+    let form = OutputFormat::new(flags).map_err(Ended::failed)?;
     let most: u64 = flags.number("num", 0).map_err(Ended::failed)?;
     let span = places::parse(flags.last("offset").unwrap_or("start"), system::date()).map_err(Ended::failed)?;
     if flags.arguments.is_empty() {
@@ -84,7 +84,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
 }
 
 /// Translates the flags into properties of Kafka's consumer. Reading never creates a topic.
-fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<Settings, Ended> {
+fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, Ended> {
     let mut way = to_brokers(keys)?;
     let from = if span.from == OffsetBound::End {
         "latest"
@@ -109,7 +109,7 @@ fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<Settings, Ended> {
             set(key, value);
         }
     }
-    Settings::new(&way.servers, &way.properties).map_err(Ended::failed)
+    ConsumerSettings::new(&way.servers, &way.properties).map_err(Ended::failed)
 }
 
 /// Subscribes to the topics in the arguments. With `--regex`, each of them must match a whole topic name.
@@ -203,7 +203,7 @@ async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicParti
 
 /// The state of the command while it prints records.
 struct Printing {
-    form: Form,
+    form: OutputFormat,
     /// Number of records after which to stop (`--num`). `None` means no limit.
     most: Option<u64>,
     /// Offsets at which to stop, exclusive. `None` means that reading never ends.
@@ -257,21 +257,21 @@ impl Printing {
 }
 
 /// How records are printed.
-enum Form {
+enum OutputFormat {
     /// A format that the user gave with `--format`.
     Pieces(Vec<Piece>),
     /// One JSON object per record. `--meta-only` leaves the value out.
     Json { is_pretty: bool, has_value: bool },
 }
 
-impl Form {
-    fn new(flags: &Flags) -> Result<Form, String> {
+impl OutputFormat {
+    fn new(flags: &Flags) -> Result<OutputFormat, String> {
         match flags.last("format") {
-            None | Some("json") => Ok(Form::Json {
+            None | Some("json") => Ok(OutputFormat::Json {
                 is_pretty: flags.last("pretty-print").is_none_or(|said| said != "false"),
                 has_value: !flags.has("meta-only"),
             }),
-            Some(format) => layout::parse(format).map(Form::Pieces),
+            Some(format) => layout::parse(format).map(OutputFormat::Pieces),
         }
     }
 
@@ -279,7 +279,7 @@ impl Form {
     fn text(&self, arrived: &Arrived<'_>, count: u64) -> Vec<u8> {
         let record = &arrived.record;
         let headers: Vec<_> = record.headers().collect();
-        let shown = Shown {
+        let shown = PrintableRecord {
             topic: arrived.topic,
             key: record.key,
             value: record.value,
@@ -291,12 +291,12 @@ impl Form {
             count,
         };
         match self {
-            Form::Pieces(pieces) => {
+            OutputFormat::Pieces(pieces) => {
                 let mut text = Vec::new();
                 layout::show(pieces, &shown, &mut text);
                 text
             }
-            Form::Json { is_pretty, has_value } => {
+            OutputFormat::Json { is_pretty, has_value } => {
                 let json = json(&shown, *has_value);
                 let text = if *is_pretty { pretty(&json, 0) } else { json.to_string() };
                 (text + "\n").into_bytes()
@@ -306,7 +306,7 @@ impl Form {
 }
 
 /// Converts a record to JSON. A null key, a null value and an empty list of headers are left out.
-fn json(record: &Shown<'_>, has_value: bool) -> Json {
+fn json(record: &PrintableRecord<'_>, has_value: bool) -> Json {
     let text = |bytes: &[u8]| Json::text(String::from_utf8_lossy(bytes));
     let header = |(key, value): &(&[u8], Option<&[u8]>)| {
         Json::of([("key", text(key)), ("value", text(value.unwrap_or_default()))])
@@ -354,11 +354,11 @@ mod tests {
 
     #[test]
     fn a_record_is_shown_as_json_over_several_lines() {
-        let mut record = Shown {
+        let mut record = PrintableRecord {
             topic: "chat-room",
             value: Some(b"\"hello\""),
             timestamp: 1,
-            ..Shown::default()
+            ..PrintableRecord::default()
         };
         let expected = r#"{
   "topic": "chat-room",

@@ -71,7 +71,7 @@ pub enum Digits {
 
 /// The fields of a record that a format can print.
 #[derive(Clone, Copy, Default)]
-pub struct Shown<'a> {
+pub struct PrintableRecord<'a> {
     pub topic: &'a str,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
@@ -209,7 +209,7 @@ fn digits(modifier: &str) -> Result<Digits, String> {
 }
 
 /// Appends a record to `output` in the given format. A null key or value is printed as empty.
-pub fn show(pieces: &[Piece], record: &Shown<'_>, output: &mut Vec<u8>) {
+pub fn show(pieces: &[Piece], record: &PrintableRecord<'_>, output: &mut Vec<u8>) {
     for piece in pieces {
         match piece {
             Piece::Text(text) => output.extend(text),
@@ -217,7 +217,7 @@ pub fn show(pieces: &[Piece], record: &Shown<'_>, output: &mut Vec<u8>) {
             Piece::Number(number, digits) => show_number(record.number(*number), *digits, output),
             Piece::Headers(inside) => {
                 for (key, value) in record.headers {
-                    let header = Shown {
+                    let header = PrintableRecord {
                         key: Some(key),
                         value: *value,
                         ..*record
@@ -257,7 +257,7 @@ fn show_number(number: i64, digits: Digits, output: &mut Vec<u8>) {
     output.extend(text.bytes());
 }
 
-impl Shown<'_> {
+impl PrintableRecord<'_> {
     fn bytes(&self, field: Field) -> &[u8] {
         match field {
             Field::Topic => self.topic.as_bytes(),
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn records_are_printed_in_the_given_format() {
-        let record = Shown {
+        let record = PrintableRecord {
             topic: "foo",
             key: Some(b"k"),
             value: Some(&[1, 255]),
@@ -293,7 +293,7 @@ mod tests {
             partition: 3,
             offset: 258,
             timestamp: 1_000,
-            ..Shown::default()
+            ..PrintableRecord::default()
         };
         for (format, shown) in [
             ("%k\\t%v{hex}\\n", &b"k\t01ff\n"[..]),

@@ -20,13 +20,13 @@ mod users;
 use crate::cli::Action;
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::{environment, port};
-use crate::containers::redpanda::{Keys, Way};
+use crate::containers::redpanda::{ConnectionSettings, Keys};
 use crate::containers::{Environment, redpanda};
 use crate::tools;
 use crate::tools::ended::Ended;
 use ottla_remote::client::Client;
 use ottla_remote::client::failure::Failure;
-use ottla_remote::client::settings::Settings;
+use ottla_remote::client::settings::ClientSettings;
 use std::fs;
 
 /// Configuration file of the node.
@@ -128,7 +128,7 @@ fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
 }
 
 /// Replaces the paths of certificates by the contents of the files, and adds the settings that all connections share.
-fn ready(way: Result<Way, String>) -> Result<Way, Ended> {
+fn ready(way: Result<ConnectionSettings, String>) -> Result<ConnectionSettings, Ended> {
     let mut way = way.map_err(Ended::failed)?;
     redpanda::read_files(&mut way.properties, port::read).map_err(Ended::failed)?;
     let patience = ("default.api.timeout.ms", PATIENCE_MS);
@@ -139,7 +139,7 @@ fn ready(way: Result<Way, String>) -> Result<Way, Ended> {
 }
 
 /// Returns the addresses of the brokers and the client properties for them, with the certificates loaded.
-fn to_brokers(keys: &Keys) -> Result<Way, Ended> {
+fn to_brokers(keys: &Keys) -> Result<ConnectionSettings, Ended> {
     ready(redpanda::to_brokers(
         keys,
         &fs::read_to_string(FILE).unwrap_or_default(),
@@ -148,7 +148,7 @@ fn to_brokers(keys: &Keys) -> Result<Way, Ended> {
 
 fn client(keys: &Keys) -> Result<Client, Ended> {
     let way = to_brokers(keys)?;
-    let settings = Settings::new(&way.servers, &way.properties, "rpk").map_err(Ended::failed)?;
+    let settings = ClientSettings::new(&way.servers, &way.properties, "rpk").map_err(Ended::failed)?;
     Ok(Client::new(settings))
 }
 

@@ -2,14 +2,14 @@
 
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::input::{Input, Parsed};
-use crate::cli::image::rpk::layout::{Piece, Shown};
+use crate::cli::image::rpk::layout::{Piece, PrintableRecord};
 use crate::cli::image::rpk::{cannot, client, layout, to_brokers};
 use crate::containers::redpanda::Keys;
 use crate::tools::ended::Ended;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_remote::client::failure::Failure;
-use ottla_remote::client::producer::settings::Settings;
+use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -98,7 +98,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
 
 /// Translates the flags into properties of Kafka's producer. The size limits are raised to `LARGEST`, so that it is the
 /// broker that decides which records are too large.
-fn settings(flags: &Flags, keys: &Keys) -> Result<Settings, Ended> {
+fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, Ended> {
     let mut way = to_brokers(keys)?;
     let largest = LARGEST.to_string();
     let memory = (4 * LARGEST).to_string();
@@ -111,7 +111,7 @@ fn settings(flags: &Flags, keys: &Keys) -> Result<Settings, Ended> {
     ] {
         way.properties.insert(key.to_owned(), value.to_owned());
     }
-    Settings::new(&way.servers, &way.properties).map_err(Ended::failed)
+    ProducerSettings::new(&way.servers, &way.properties).map_err(Ended::failed)
 }
 
 /// Prints the output format for each record of an acknowledged batch, or remembers why the batch failed.
@@ -121,7 +121,7 @@ fn tell(delivery: &Delivery<'_>, output: &[Piece], shared: &Mutex<Shared>) {
     for (mark, place) in delivery.marks.iter().zip(0..) {
         let Some(sent) = shared.sent.remove(mark) else { continue };
         let Ok(first) = &delivery.outcome else { continue };
-        let shown = Shown {
+        let shown = PrintableRecord {
             topic: delivery.topic,
             key: sent.key.as_deref(),
             value: sent.value.as_deref(),
@@ -130,7 +130,7 @@ fn tell(delivery: &Delivery<'_>, output: &[Piece], shared: &Mutex<Shared>) {
             offset: if *first < 0 { -1 } else { first + place },
             timestamp: sent.timestamp,
             count: *mark,
-            ..Shown::default()
+            ..PrintableRecord::default()
         };
         layout::show(output, &shown, &mut text);
     }

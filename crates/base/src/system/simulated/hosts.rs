@@ -23,7 +23,7 @@ thread_local! {
 /// A process on a host, from its start to its end.
 pub struct Life {
     pub host: HostId,
-    state: Mutex<State>,
+    state: Mutex<ProcessState>,
     /// Number of tasks that have not been dropped yet.
     tasks: AtomicU64,
     /// Difference between the wall clock of this host and that of the others, in milliseconds.
@@ -33,7 +33,7 @@ pub struct Life {
 }
 
 #[derive(Default)]
-struct State {
+struct ProcessState {
     dead: bool,
     /// Whether the process is suspended.
     stopped: bool,

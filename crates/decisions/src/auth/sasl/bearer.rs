@@ -23,7 +23,7 @@ impl Server {
         if let Some(refused) = self.refused.take().filter(|_| message == SEEN) {
             return Err(Denied::Told(refused.to_owned()));
         }
-        let shown = Shown::read(message).map_err(Denied::Hidden)?;
+        let shown = ClientFirstMessage::read(message).map_err(Denied::Hidden)?;
         let Some(proven) = users.has_token(shown.token) else {
             let refused = "{\"status\":\"invalid_token\"}";
             self.refused = Some(refused);
@@ -71,16 +71,16 @@ pub fn answer(reason: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The parts of the client's first message that the server uses.
-struct Shown<'a> {
+struct ClientFirstMessage<'a> {
     /// Authorization id that the client asks for.
     wanted: &'a str,
     token: &'a str,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> ClientFirstMessage<'a> {
     /// Parses `n,a=WANTED,` and pairs `KEY=VALUE`. Each part ends with a separator, and the message ends with another
     /// one.
-    fn read(message: &'a [u8]) -> Result<Shown<'a>, &'static str> {
+    fn read(message: &'a [u8]) -> Result<ClientFirstMessage<'a>, &'static str> {
         const MALFORMED: &str = "Invalid OAUTHBEARER client first message";
         let text = std::str::from_utf8(message).map_err(|_| MALFORMED)?;
         let (head, pairs) = text.split_once(SEPARATOR).ok_or(MALFORMED)?;
@@ -109,7 +109,7 @@ impl<'a> Shown<'a> {
         if !scheme.eq_ignore_ascii_case("bearer") || !is_token(token) {
             return Err("Invalid OAUTHBEARER client first message: invalid 'auth' format");
         }
-        Ok(Shown { wanted, token })
+        Ok(ClientFirstMessage { wanted, token })
     }
 }
 

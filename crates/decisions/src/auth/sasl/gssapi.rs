@@ -1,7 +1,7 @@
 //! GSSAPI: the client authenticates with a Kerberos ticket.
 
 use crate::auth::sasl::{Denied, Proven, Step, Users};
-use ottla_base::kerberos::exchange::{Acceptor, Heard, Refused};
+use ottla_base::kerberos::exchange::{Acceptor, ExchangeStep, TicketRefusal};
 use ottla_base::system::may_take_long;
 use tracing::info;
 
@@ -18,8 +18,8 @@ impl Server {
                 None => users.acceptor()?,
             };
             match self.0.insert(acceptor).step(token)? {
-                Heard::Answer(answer) => Ok(Step::Ask(answer)),
-                Heard::Principal(principal) => {
+                ExchangeStep::Answer(answer) => Ok(Step::Ask(answer)),
+                ExchangeStep::Principal(principal) => {
                     let proven = Proven {
                         user: users.name_of(&principal)?,
                         until: None,
@@ -30,8 +30,8 @@ impl Server {
             }
         });
         heard.map_err(|refused| match refused {
-            Refused::ForNow(reason) => Denied::ForNow(reason),
-            Refused::ForGood(reason) => {
+            TicketRefusal::ForNow(reason) => Denied::ForNow(reason),
+            TicketRefusal::ForGood(reason) => {
                 info!("a login by Kerberos has failed: {reason}");
                 Denied::Hidden("its ticket is not taken")
             }

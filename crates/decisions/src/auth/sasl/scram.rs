@@ -23,11 +23,11 @@ pub struct Server {
     /// The server's part of the nonce.
     nonce: String,
     /// `None` until the client's first message has been answered.
-    asked: Option<Asked>,
+    asked: Option<PendingChallenge>,
 }
 
 /// The server's state between the two messages of a client.
-struct Asked {
+struct PendingChallenge {
     user: String,
     credential: ScramCredential,
     /// When the delegation token expires, if the client logs in with one.
@@ -84,7 +84,7 @@ impl Server {
         let nonce = format!("{}{}", first.nonce, self.nonce);
         let salt = BASE64_STANDARD.encode(&credential.salt);
         let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
-        self.asked = Some(Asked {
+        self.asked = Some(PendingChallenge {
             so_far: format!("{},{answer}", first.bare),
             user,
             credential,
@@ -96,7 +96,7 @@ impl Server {
 }
 
 /// Checks the proof in the client's last message, and answers with the server's signature.
-fn finish(hash: Mechanism, asked: Asked, token: &str) -> Result<Step, Denied> {
+fn finish(hash: Mechanism, asked: PendingChallenge, token: &str) -> Result<Step, Denied> {
     let malformed = Denied::Hidden("the client's last token is malformed");
     let Some((unsigned, proof)) = token.rsplit_once(",p=") else {
         return Err(malformed);

@@ -1,7 +1,7 @@
 //! Conversion of a consumer group to a classic group, and the other way round.
 
 use crate::group::classic::member::{Member, Protocol};
-use crate::group::classic::{ClassicGroup, State, answer_join, answer_sync, session};
+use crate::group::classic::{ClassicGroup, ClassicGroupState, answer_join, answer_sync, session};
 use crate::group::consumer;
 use crate::group::turn::Turn;
 use bytes::Bytes;
@@ -41,7 +41,7 @@ impl ClassicGroup {
     /// Makes a stable classic group from the members of a consumer group. `set_assignments` adds the assignments.
     pub fn of_members(id: CompactString, generation: i32, members: Vec<Member>, now: Timestamp) -> ClassicGroup {
         let mut group = ClassicGroup::new(id, Some(now));
-        group.state = State::Stable;
+        group.state = ClassicGroupState::Stable;
         group.generation = generation;
         group.protocol_type = Some(super::CONSUMER.into());
         members.into_iter().for_each(|member| group.add(member));

@@ -1,7 +1,9 @@
 //! JoinGroup: decides who becomes a member, and which joins start a rebalance.
 
-use crate::group::classic::member::{Member, Protocol, Waiting, protocols_of};
-use crate::group::classic::{ClassicGroup, MOST_MEMBERS, State, answer_join, answer_sync, most_members, session};
+use crate::group::classic::member::{Member, PendingJoin, Protocol, protocols_of};
+use crate::group::classic::{
+    ClassicGroup, ClassicGroupState, MOST_MEMBERS, answer_join, answer_sync, most_members, session,
+};
 use crate::group::turn::Turn;
 use crate::group::{Client, Reply};
 use compact_str::{CompactString, format_compact};
@@ -21,7 +23,7 @@ const FIRST_WITH_SKIPPED_ASSIGNMENT: i16 = 9;
 
 /// A join that the group has accepted, with the fields of the request that it keeps.
 struct Joining {
-    waiting: Waiting,
+    waiting: PendingJoin,
     protocols: Vec<Protocol>,
     rebalance_timeout_ms: i32,
     session_timeout_ms: i32,
@@ -54,7 +56,7 @@ impl ClassicGroup {
             return Err((id.clone(), ErrorCode::InconsistentGroupProtocol));
         }
         let joining = Joining {
-            waiting: Waiting {
+            waiting: PendingJoin {
                 ticket,
                 version: client.version,
             },
@@ -92,12 +94,14 @@ impl ClassicGroup {
             return false;
         }
         match self.state {
-            State::Empty => true,
-            State::PreparingRebalance => {
+            ClassicGroupState::Empty => true,
+            ClassicGroupState::PreparingRebalance => {
                 let waits = member.is_some_and(|member| member.joining.is_some());
                 waits || self.members.len() < most || self.awaiting_join() < most
             }
-            State::CompletingRebalance | State::Stable => member.is_some() || self.members.len() < most,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
+                member.is_some() || self.members.len() < most
+            }
         }
     }
 
@@ -105,7 +109,7 @@ impl ClassicGroup {
     /// group takes any.
     fn can_work_with(&self, request: &JoinGroupRequest) -> bool {
         match self.state {
-            State::Empty => !request.protocol_type.is_empty() && !request.protocols.is_empty(),
+            ClassicGroupState::Empty => !request.protocol_type.is_empty() && !request.protocols.is_empty(),
             _ => {
                 self.protocol_type.as_ref() == Some(&request.protocol_type)
                     && request.protocols.iter().any(|protocol| self.is_common(&protocol.name))
@@ -186,15 +190,15 @@ impl ClassicGroup {
             .get(id)
             .is_some_and(|member| member.protocols == joining.protocols);
         let informed = match self.state {
-            State::Empty => return Err((id.clone(), ErrorCode::UnknownMemberId)),
-            State::PreparingRebalance => false,
+            ClassicGroupState::Empty => return Err((id.clone(), ErrorCode::UnknownMemberId)),
+            ClassicGroupState::PreparingRebalance => false,
             // The member may have missed the response to its first join.
-            State::CompletingRebalance => same,
+            ClassicGroupState::CompletingRebalance => same,
             // A leader joins again to request a rebalance, for example because it has found new partitions.
-            State::Stable => same && !self.is_leader(id),
+            ClassicGroupState::Stable => same && !self.is_leader(id),
         };
         if informed {
-            let leads = self.state == State::CompletingRebalance && self.is_leader(id);
+            let leads = self.state == ClassicGroupState::CompletingRebalance && self.is_leader(id);
             let response = self.joined(joining.waiting.version, id, leads);
             turn.reply(joining.waiting.ticket, Reply::Join(response));
         } else {
@@ -253,7 +257,7 @@ impl ClassicGroup {
         self.update(turn, id, joining);
         match self.state {
             // If the protocol that the group selected is still the best one, no rebalance is needed.
-            State::Stable => {
+            ClassicGroupState::Stable => {
                 let holds = self.select_protocol() == self.protocol;
                 if holds && turn.record_if_it_fits(self.record()) {
                     self.replaced(turn, id, waiting, leader_before)
@@ -262,8 +266,8 @@ impl ClassicGroup {
                 }
             }
             // The leader may be assigning partitions to the old id.
-            State::CompletingRebalance => self.prepare_rebalance(turn),
-            State::PreparingRebalance | State::Empty => self.complete_if_all_joined(turn),
+            ClassicGroupState::CompletingRebalance => self.prepare_rebalance(turn),
+            ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => self.complete_if_all_joined(turn),
         }
     }
 
@@ -272,7 +276,7 @@ impl ClassicGroup {
         &mut self,
         turn: &mut Turn<'_>,
         id: &CompactString,
-        waiting: Waiting,
+        waiting: PendingJoin,
         leader_before: Option<CompactString>,
     ) {
         let skips = waiting.version >= FIRST_WITH_SKIPPED_ASSIGNMENT;

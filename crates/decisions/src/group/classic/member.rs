@@ -29,7 +29,7 @@ pub fn protocols_of(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
 
 /// A JoinGroup request that waits for its response, and the version in which to answer it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Waiting {
+pub struct PendingJoin {
     pub ticket: Ticket,
     pub version: i16,
 }
@@ -51,7 +51,7 @@ pub struct Member {
     /// The member's part of the leader's assignment, as the leader encoded it. Empty if it has none.
     pub assignment: Bytes,
     /// The member's JoinGroup request, while it waits for the join phase to end.
-    pub joining: Option<Waiting>,
+    pub joining: Option<PendingJoin>,
     /// The member's SyncGroup request, while it waits for the leader's assignment.
     pub syncing: Option<Ticket>,
     /// The member has not received a JoinGroup response yet, so it cannot send heartbeats.

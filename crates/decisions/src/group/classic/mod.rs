@@ -36,7 +36,7 @@ pub const CONSUMER: &str = "consumer";
 
 /// State of a classic group, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum ClassicGroupState {
     /// The group has no members, but may have offsets.
     Empty,
     /// The group waits for its members to join the next generation.
@@ -47,13 +47,13 @@ pub enum State {
     Stable,
 }
 
-impl State {
+impl ClassicGroupState {
     pub fn name(self) -> &'static str {
         match self {
-            State::Empty => "Empty",
-            State::PreparingRebalance => "PreparingRebalance",
-            State::CompletingRebalance => "CompletingRebalance",
-            State::Stable => "Stable",
+            ClassicGroupState::Empty => "Empty",
+            ClassicGroupState::PreparingRebalance => "PreparingRebalance",
+            ClassicGroupState::CompletingRebalance => "CompletingRebalance",
+            ClassicGroupState::Stable => "Stable",
         }
     }
 }
@@ -73,7 +73,7 @@ struct InitialDelay {
 /// A classic group with its members, and the requests of theirs that wait for a response.
 pub struct ClassicGroup {
     id: CompactString,
-    state: State,
+    state: ClassicGroupState,
     /// When the state last changed, if that is known. The offsets of an empty group expire relative to this time.
     state_since: Option<Timestamp>,
     /// Increases with each completed join phase. Requests with another generation get ILLEGAL_GENERATION.
@@ -105,7 +105,7 @@ impl ClassicGroup {
     pub fn new(id: CompactString, since: Option<Timestamp>) -> ClassicGroup {
         ClassicGroup {
             id,
-            state: State::Empty,
+            state: ClassicGroupState::Empty,
             state_since: since,
             generation: 0,
             protocol_type: None,
@@ -121,12 +121,12 @@ impl ClassicGroup {
         }
     }
 
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> ClassicGroupState {
         self.state
     }
 
     pub fn is_empty(&self) -> bool {
-        self.state == State::Empty
+        self.state == ClassicGroupState::Empty
     }
 
     pub fn state_since(&self) -> Option<Timestamp> {
@@ -165,7 +165,7 @@ impl ClassicGroup {
         turn.stop_timer(Timer::Sync(self.id.clone()));
     }
 
-    fn enter(&mut self, turn: &Turn<'_>, state: State) {
+    fn enter(&mut self, turn: &Turn<'_>, state: ClassicGroupState) {
         self.state = state;
         self.state_since = Some(turn.now());
     }

@@ -1,6 +1,6 @@
 //! Rebalances: members either join the next generation or are removed.
 
-use crate::group::classic::{ClassicGroup, InitialDelay, State, answer_sync, session};
+use crate::group::classic::{ClassicGroup, ClassicGroupState, InitialDelay, answer_sync, session};
 use crate::group::turn::Turn;
 use crate::group::{Reply, Timer};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ impl ClassicGroup {
     /// member is missing any more.
     pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>) {
         match self.state {
-            State::PreparingRebalance => self.complete_if_all_joined(turn),
+            ClassicGroupState::PreparingRebalance => self.complete_if_all_joined(turn),
             _ => self.prepare_rebalance(turn),
         }
     }
@@ -24,13 +24,13 @@ impl ClassicGroup {
     /// Starts the join phase of a rebalance, and the timer that ends it.
     pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>) {
         // The generation that was being completed is given up.
-        if self.state == State::CompletingRebalance {
+        if self.state == ClassicGroupState::CompletingRebalance {
             self.take_back_assignments(turn);
         }
         self.unsynced.clear();
         turn.stop_timer(Timer::Sync(self.id.clone()));
-        let was_empty = self.state == State::Empty;
-        self.enter(turn, State::PreparingRebalance);
+        let was_empty = self.state == ClassicGroupState::Empty;
+        self.enter(turn, ClassicGroupState::PreparingRebalance);
         if was_empty {
             let delay_ms = turn.int("group.initial.rebalance.delay.ms");
             self.initial = Some(InitialDelay {
@@ -59,7 +59,7 @@ impl ClassicGroup {
 
     /// The first rebalance of an empty group does not end early: more members may arrive during the initial delay.
     pub(super) fn complete_if_all_joined(&mut self, turn: &mut Turn<'_>) {
-        if self.state == State::PreparingRebalance && self.initial.is_none() && self.have_all_joined() {
+        if self.state == ClassicGroupState::PreparingRebalance && self.initial.is_none() && self.have_all_joined() {
             self.complete_join(turn);
         }
     }
@@ -67,7 +67,7 @@ impl ClassicGroup {
     /// Handles `Timer::Join`. Extends the initial delay if members are still arriving, and otherwise ends the join
     /// phase.
     pub fn joining_ended(&mut self, turn: &mut Turn<'_>) {
-        if self.state != State::PreparingRebalance {
+        if self.state != ClassicGroupState::PreparingRebalance {
             return;
         }
         match self.initial {
@@ -109,10 +109,10 @@ impl ClassicGroup {
         self.topics = self.compute_topics();
         // A generation with members is written later, together with the leader's assignment.
         if self.members.is_empty() {
-            self.enter(turn, State::Empty);
+            self.enter(turn, ClassicGroupState::Empty);
             turn.record(self.record());
         } else {
-            self.enter(turn, State::CompletingRebalance);
+            self.enter(turn, ClassicGroupState::CompletingRebalance);
             self.answer_joins(turn);
             turn.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout_ms());
         }
@@ -157,7 +157,7 @@ impl ClassicGroup {
     pub fn session_ended(&mut self, turn: &mut Turn<'_>, id: &str) {
         if self.pending.contains(id) {
             self.remove(turn, id);
-            if self.state == State::PreparingRebalance && self.have_all_joined() {
+            if self.state == ClassicGroupState::PreparingRebalance && self.have_all_joined() {
                 self.complete_join(turn);
             }
             return;
@@ -168,16 +168,19 @@ impl ClassicGroup {
         }
         self.remove(turn, id);
         match self.state {
-            State::Stable | State::CompletingRebalance => self.prepare_rebalance(turn),
-            State::PreparingRebalance if self.have_all_joined() => self.complete_join(turn),
-            State::PreparingRebalance | State::Empty => {}
+            ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => self.prepare_rebalance(turn),
+            ClassicGroupState::PreparingRebalance if self.have_all_joined() => self.complete_join(turn),
+            ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => {}
         }
     }
 
     /// Removes members that have joined but have not sent SyncGroup in time, because the other members wait for them.
     /// The others then rebalance without them.
     pub fn syncing_ended(&mut self, turn: &mut Turn<'_>) {
-        let under_way = matches!(self.state, State::CompletingRebalance | State::Stable);
+        let under_way = matches!(
+            self.state,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable
+        );
         if !under_way || self.unsynced.is_empty() {
             return;
         }

@@ -1,7 +1,7 @@
 //! Converts a classic group to its record and back.
 
 use crate::group::classic::member::Member;
-use crate::group::classic::{ClassicGroup, State};
+use crate::group::classic::{ClassicGroup, ClassicGroupState};
 use crate::group::records::Record;
 use compact_str::CompactString;
 use ottla_base::types::NO_TIMESTAMP;
@@ -57,7 +57,7 @@ impl ClassicGroup {
             group.add(Member::loaded(member, protocol));
         }
         if !group.members.is_empty() {
-            group.state = State::Stable;
+            group.state = ClassicGroupState::Stable;
         }
         let leader = value.leader.clone();
         if let Some(leader) = leader.filter(|leader| group.members.contains_key(leader)) {

@@ -1,6 +1,6 @@
 //! SyncGroup distributes the leader's assignment, and Heartbeat keeps members in the group.
 
-use crate::group::classic::{ClassicGroup, State, answer_sync, session};
+use crate::group::classic::{ClassicGroup, ClassicGroupState, answer_sync, session};
 use crate::group::turn::Turn;
 use crate::group::{Reply, Timer};
 use bytes::Bytes;
@@ -26,9 +26,9 @@ impl ClassicGroup {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         match self.state {
-            State::Empty => return Err(ErrorCode::UnknownMemberId),
-            State::PreparingRebalance => return Err(ErrorCode::RebalanceInProgress),
-            State::CompletingRebalance | State::Stable => {}
+            ClassicGroupState::Empty => return Err(ErrorCode::UnknownMemberId),
+            ClassicGroupState::PreparingRebalance => return Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {}
         }
         self.unsynced.remove(id);
         if self.unsynced.is_empty() {
@@ -40,7 +40,7 @@ impl ClassicGroup {
         // The member has sent the request again, so the first one is ended with an error.
         answer_sync(turn, member, ErrorCode::RebalanceInProgress);
         member.syncing = Some(ticket);
-        if self.state == State::Stable {
+        if self.state == ClassicGroupState::Stable {
             self.answer_sync_of(turn, id);
         } else if self.is_leader(id) {
             self.assign(turn, request);
@@ -62,7 +62,7 @@ impl ClassicGroup {
         if !turn.record_if_it_fits(self.record()) {
             return self.refuse_assignment(turn);
         }
-        self.enter(turn, State::Stable);
+        self.enter(turn, ClassicGroupState::Stable);
         let waiting = self.members.values().filter(|member| member.syncing.is_some());
         let waiting: Vec<CompactString> = waiting.map(|member| member.id.clone()).collect();
         for id in waiting {
@@ -107,9 +107,9 @@ impl ClassicGroup {
         }
         self.keep_alive(turn, &request.member_id);
         match self.state {
-            State::Empty => Err(ErrorCode::UnknownMemberId),
-            State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            State::CompletingRebalance | State::Stable => Ok(()),
+            ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
+            ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
         }
     }
 
@@ -141,8 +141,8 @@ impl ClassicGroup {
         // Members may commit during the join phase, to save their progress before they give up partitions. After it,
         // they must wait for their new assignment.
         match self.state {
-            State::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
-            State::Stable | State::PreparingRebalance | State::Empty => {
+            ClassicGroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => {
                 self.keep_alive(turn, member);
                 Ok(())
             }

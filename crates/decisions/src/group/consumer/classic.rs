@@ -5,12 +5,12 @@
 //! group, a member does not wait for others, and there is no leader.
 
 use crate::group::classic::{CONSUMER, FIRST_WITH_REQUIRED_ID};
-use crate::group::consumer::member::{Member, State, rebalance_timeout_ms};
+use crate::group::consumer::member::{Member, MemberState, rebalance_timeout_ms};
 use crate::group::consumer::settings::Migration;
 use crate::group::consumer::target::Speaker;
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Timer};
 use crate::group::{Client, embedded};
-use crate::metadata::{Image, World};
+use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::consumer_group_heartbeat_request::TopicPartitions;
@@ -26,17 +26,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The error of a refused join, and the member id for the response.
-pub type Refused = (CompactString, ErrorCode);
+pub type JoinRefusal = (CompactString, ErrorCode);
 
 impl ConsumerGroup {
     /// Handles JoinGroup and answers at once. `fresh` becomes the member id if the member has none.
     pub fn join(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &JoinGroupRequest,
         fresh: Uuid,
-    ) -> Result<(JoinGroupResponse, Changes), Refused> {
+    ) -> Result<(JoinGroupResponse, Changes), JoinRefusal> {
         let id = if request.member_id.is_empty() {
             fresh.to_string().into()
         } else {
@@ -56,7 +56,12 @@ impl ConsumerGroup {
 
     /// A classic member may join if the migration policy allows it, the group has room, and it is a consumer that
     /// shares an assignor with all other classic members.
-    fn check_join(&mut self, world: &World, id: &CompactString, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+    fn check_join(
+        &mut self,
+        world: &CoordinatorInputs,
+        id: &CompactString,
+        request: &JoinGroupRequest,
+    ) -> Result<(), ErrorCode> {
         if self.settings(world).migration == Migration::Disabled {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
@@ -90,7 +95,7 @@ impl ConsumerGroup {
     /// the member towards it.
     fn let_join(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &JoinGroupRequest,
         (member, replaces): (&Member, Option<&CompactString>),
@@ -158,7 +163,7 @@ impl ConsumerGroup {
     /// The member has joined. A timer removes it if it does not send SyncGroup in time.
     fn await_sync(
         &self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &JoinGroupRequest,
         id: &CompactString,
@@ -174,7 +179,7 @@ impl ConsumerGroup {
     /// Handles SyncGroup: returns the member's current partitions, encoded as the leader of a classic group would.
     pub fn sync(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &SyncGroupRequest,
     ) -> (Result<SyncGroupResponse, ErrorCode>, Changes) {
@@ -193,7 +198,7 @@ impl ConsumerGroup {
             return (Err(ErrorCode::InconsistentGroupProtocol), changes);
         }
         // A member that has to revoke partitions joins again anyway once it has done so.
-        if self.target_epoch > member.epoch() && member.standing.state != State::Unrevoked {
+        if self.target_epoch > member.epoch() && member.standing.state != MemberState::Unrevoked {
             let (id, patience) = (member.id.clone(), member.about.rebalance_timeout_ms);
             self.await_join(world, id, patience, &mut changes);
             return (Err(ErrorCode::RebalanceInProgress), changes);
@@ -219,7 +224,11 @@ impl ConsumerGroup {
 
     /// Handles Heartbeat. A classic member moves towards its target only by joining again, so it gets
     /// REBALANCE_IN_PROGRESS whenever it can take a step.
-    pub fn classic_heartbeat(&mut self, world: &World, request: &HeartbeatRequest) -> (Result<(), ErrorCode>, Changes) {
+    pub fn classic_heartbeat(
+        &mut self,
+        world: &CoordinatorInputs,
+        request: &HeartbeatRequest,
+    ) -> (Result<(), ErrorCode>, Changes) {
         let mut changes = Changes::default();
         let instance = request.group_instance_id.as_deref();
         let (member, classic) = match self.classic_member(&request.member_id, instance, request.generation_id) {
@@ -231,9 +240,9 @@ impl ConsumerGroup {
         // waits for have become free.
         let joins = match member.standing.state {
             _ if member.epoch() < self.target_epoch => true,
-            State::Unrevoked => true,
-            State::Unreleased => !self.awaits_release(member),
-            State::Stable | State::Unknown => false,
+            MemberState::Unrevoked => true,
+            MemberState::Unreleased => !self.awaits_release(member),
+            MemberState::Stable | MemberState::Unknown => false,
         };
         if !joins {
             return (Ok(()), changes);
@@ -244,7 +253,11 @@ impl ConsumerGroup {
     }
 
     /// LeaveGroup for members of either protocol, because an administrator can remove any member.
-    pub fn remove(&mut self, world: &World, members: &[MemberIdentity]) -> (Vec<Result<(), ErrorCode>>, Changes) {
+    pub fn remove(
+        &mut self,
+        world: &CoordinatorInputs,
+        members: &[MemberIdentity],
+    ) -> (Vec<Result<(), ErrorCode>>, Changes) {
         let known: Vec<Result<CompactString, ErrorCode>> = members.iter().map(|member| self.identify(member)).collect();
         let leaving: Vec<CompactString> = known.iter().flatten().cloned().collect();
         let changes = self.fence_all(world, &leaving);
@@ -286,7 +299,7 @@ impl ConsumerGroup {
     }
 
     /// Starts the timer by which the member must have joined again. Repeated calls do not extend it.
-    fn await_join(&self, world: &World, id: CompactString, patience_ms: i32, changes: &mut Changes) {
+    fn await_join(&self, world: &CoordinatorInputs, id: CompactString, patience_ms: i32, changes: &mut Changes) {
         if !self.soft.to_join.contains(&id) {
             changes.notes.push(Note::ToJoin(id.clone(), true));
             changes.set_timer(world, Timer::Join(id), patience_ms);

@@ -1,9 +1,9 @@
 //! ConsumerGroupDescribe: the state of a group for tools.
 
 use crate::group::consumer::ConsumerGroup;
-use crate::group::consumer::member::{Held, Member, Partitions};
+use crate::group::consumer::member::{Member, PartitionEpochs, Partitions};
 use crate::group::hash;
-use crate::metadata::{Image, World};
+use crate::metadata::{CoordinatorInputs, Image};
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_schema::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as Described, TopicPartitions,
@@ -51,7 +51,7 @@ impl ConsumerGroup {
     }
 
     /// Describes the group and its members. It takes `&mut self` only to refresh the cached settings.
-    pub fn describe(&mut self, world: &World) -> DescribedGroup {
+    pub fn describe(&mut self, world: &CoordinatorInputs) -> DescribedGroup {
         let asked = self.index.assignors.clone();
         let assignor = self.most_asked(world, &asked);
         let mut members: Vec<_> = self.members.values().collect();
@@ -100,7 +100,7 @@ impl ConsumerGroup {
 }
 
 /// Until a member has revoked a partition, the partition is still shown as assigned to it.
-fn responsible_for(image: &Image, assigned: &Held, revoking: &Held) -> Assignment {
+fn responsible_for(image: &Image, assigned: &PartitionEpochs, revoking: &PartitionEpochs) -> Assignment {
     let mut all: BTreeMap<Uuid, Vec<PartitionId>> = BTreeMap::new();
     for (topic, held) in assigned.iter().chain(revoking) {
         all.entry(*topic).or_default().extend(held.keys());

@@ -11,13 +11,15 @@
 
 use crate::group::Client;
 use crate::group::consumer::assignor::Assignor;
-use crate::group::consumer::member::{CurrentAssignment, Held, JOIN, LEAVE, LEAVE_FOR_NOW, Member, MemberInfo, State};
-use crate::group::consumer::reconcile::Step;
+use crate::group::consumer::member::{
+    CurrentAssignment, JOIN, LEAVE, LEAVE_FOR_NOW, Member, MemberInfo, MemberState, PartitionEpochs,
+};
+use crate::group::consumer::reconcile::ReconcileInput;
 use crate::group::consumer::resolve::RegexChange;
 use crate::group::consumer::target::{Goal, Speaker};
 use crate::group::consumer::{Changes, ConsumerGroup, Note, Outcome, Refusal, Timer};
 use crate::group::records::Record;
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
@@ -30,15 +32,15 @@ use std::sync::Arc;
 const CLIENT_CHOOSES_ID: i16 = 1;
 
 /// How a heartbeat has changed the member's subscription.
-pub struct Heard {
+pub struct SubscriptionChange {
     /// Whether the list of subscribed topic names has changed.
-    pub renamed: bool,
+    pub topics_changed: bool,
     pub regex: RegexChange,
 }
 
-impl Heard {
+impl SubscriptionChange {
     pub fn subscription_changed(&self) -> bool {
-        self.renamed || self.regex != RegexChange::None
+        self.topics_changed || self.regex != RegexChange::None
     }
 }
 
@@ -47,7 +49,7 @@ impl ConsumerGroup {
     /// member that joins without one. `fault` is the error in the member's pattern, if any.
     pub fn heartbeat(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
         fault: Option<&str>,
@@ -62,7 +64,7 @@ impl ConsumerGroup {
     /// Checks that do not depend on the state of the group.
     pub fn check(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<(), Refusal> {
@@ -72,7 +74,7 @@ impl ConsumerGroup {
     /// Handles the heartbeat of a member that joins or stays in the group.
     fn stay(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
         fault: Option<&str>,
@@ -89,7 +91,7 @@ impl ConsumerGroup {
         let mut changes = Changes::default();
         let heard = self.hear(world, &speaker, &mut changes)?;
         // A pattern whose topics are not known yet increases the epoch later, when it has been matched.
-        let bump = heard.renamed || heard.regex == RegexChange::Known;
+        let bump = heard.topics_changed || heard.regex == RegexChange::Known;
         let epoch = self.update_epoch(world, &speaker, bump, &mut changes.records);
         let goal = self.update_target(world, epoch, &speaker, &mut changes);
         let owned = request.topic_partitions.as_deref();
@@ -110,10 +112,10 @@ impl ConsumerGroup {
     /// Stores what the member reports about itself.
     pub(super) fn hear(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         speaker: &Speaker<'_>,
         changes: &mut Changes,
-    ) -> Result<Heard, Refusal> {
+    ) -> Result<SubscriptionChange, Refusal> {
         let Speaker { member, about, .. } = speaker;
         if let Some(old) = speaker.replaces {
             self.replace(old, member, &mut changes.records);
@@ -121,8 +123,8 @@ impl ConsumerGroup {
         if !Arc::ptr_eq(about, &member.about) && **about != member.about {
             changes.records.push(self.member_record(&member.id, Some(about)));
         }
-        Ok(Heard {
-            renamed: about.topics != member.about.topics,
+        Ok(SubscriptionChange {
+            topics_changed: about.topics != member.about.topics,
             regex: self.change_regex(world, speaker, changes)?,
         })
     }
@@ -130,7 +132,7 @@ impl ConsumerGroup {
     /// Moves the member as far towards its target as possible, and returns its new epoch and partitions.
     pub(super) fn reconcile(
         &self,
-        world: &World,
+        world: &CoordinatorInputs,
         speaker: &Speaker<'_>,
         goal: &Goal,
         subscription_changed: bool,
@@ -142,7 +144,7 @@ impl ConsumerGroup {
         }
         // Partitions of the static member that is being replaced are not taken: they pass to this member.
         let own = |owner: &CompactString| *owner == member.id || Some(owner) == *replaces;
-        let step = Step {
+        let step = ReconcileInput {
             target_epoch: goal.epoch,
             target: &goal.target,
             topics: &self.wanted_topics(&world.image, speaker.about),
@@ -232,7 +234,7 @@ impl ConsumerGroup {
     }
 
     /// Refuses a new member if the group has reached `group.consumer.max.size`.
-    pub(super) fn refuse_if_full(&mut self, world: &World, id: &CompactString) -> Result<(), Refusal> {
+    pub(super) fn refuse_if_full(&mut self, world: &CoordinatorInputs, id: &CompactString) -> Result<(), Refusal> {
         let most = self.settings(world).max_size;
         if self.members.len() < most || self.members.contains_key(id) {
             return Ok(());
@@ -253,7 +255,7 @@ impl ConsumerGroup {
     /// changed.
     pub(super) fn update_epoch(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         speaker: &Speaker<'_>,
         bump: bool,
         records: &mut Vec<Record>,
@@ -283,14 +285,14 @@ impl ConsumerGroup {
     /// Starts the rebalance timeout when a member is asked to revoke partitions, and stops it when it has done so.
     fn watch_revocation(
         &self,
-        world: &World,
+        world: &CoordinatorInputs,
         id: &CompactString,
         about: &MemberInfo,
         standing: &CurrentAssignment,
         changes: &mut Changes,
     ) {
         let timer = Timer::Rebalance(id.clone());
-        if standing.state == State::Unrevoked {
+        if standing.state == MemberState::Unrevoked {
             changes.notes.push(Note::Revoking(id.clone(), Some(standing.epoch)));
             let due = world.uptime + i64::from(about.rebalance_timeout_ms.max(0));
             changes.timers.push((timer, Some(due)));
@@ -303,7 +305,7 @@ impl ConsumerGroup {
     /// The response contains the assignment if the request was a full one, or if the assignment has changed.
     fn answer(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         request: &ConsumerGroupHeartbeatRequest,
         before: &Member,
         now: &CurrentAssignment,
@@ -322,7 +324,7 @@ impl ConsumerGroup {
     }
 }
 
-fn assignment(held: &Held) -> Assignment {
+fn assignment(held: &PartitionEpochs) -> Assignment {
     let topics = held.iter().map(|(topic_id, held)| Given {
         topic_id: *topic_id,
         partitions: held.keys().copied().collect(),
@@ -354,7 +356,7 @@ fn check_epoch(standing: &CurrentAssignment, request: &ConsumerGroupHeartbeatReq
 }
 
 /// Whether all partitions that the member reports as owned are assigned to it.
-fn is_within(owned: &[TopicPartitions], assigned: &Held) -> bool {
+fn is_within(owned: &[TopicPartitions], assigned: &PartitionEpochs) -> bool {
     owned.iter().all(|topic| {
         let held = assigned.get(&topic.topic_id);
         held.is_some_and(|held| topic.partitions.iter().all(|index| held.contains_key(index)))

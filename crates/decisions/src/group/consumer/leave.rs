@@ -3,7 +3,7 @@
 use crate::group::consumer::member::LEAVE_FOR_NOW;
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Outcome, Refusal, Timer};
 use crate::group::records::Record;
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::types::ErrorCode;
@@ -14,7 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 impl ConsumerGroup {
     /// Handles a heartbeat with a negative epoch: the member leaves for good, or a static member leaves until it
     /// restarts.
-    pub(super) fn leave(&mut self, world: &World, request: &ConsumerGroupHeartbeatRequest) -> Result<Outcome, Refusal> {
+    pub(super) fn leave(
+        &mut self,
+        world: &CoordinatorInputs,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> Result<Outcome, Refusal> {
         let id = &request.member_id;
         let member = match &request.instance_id {
             None => self.members.get(id).ok_or_else(|| self.unknown_member(id))?,
@@ -38,7 +42,7 @@ impl ConsumerGroup {
     }
 
     /// Handles a timer. It may be out of date, and then has no effect.
-    pub fn expire(&mut self, world: &World, timer: &Timer) -> Changes {
+    pub fn expire(&mut self, world: &CoordinatorInputs, timer: &Timer) -> Changes {
         match timer {
             Timer::Session(id) | Timer::Join(id) | Timer::Sync(id) => self.fence(world, id),
             Timer::Rebalance(id) => {
@@ -62,12 +66,12 @@ impl ConsumerGroup {
 
     /// Removes a member from the group and increases the group epoch. The remaining members get its partitions with the
     /// next target assignment.
-    pub fn fence(&mut self, world: &World, id: &CompactString) -> Changes {
+    pub fn fence(&mut self, world: &CoordinatorInputs, id: &CompactString) -> Changes {
         self.fence_all(world, std::slice::from_ref(id))
     }
 
     /// Removes several members and increases the epoch only once. Unknown ids are ignored.
-    pub fn fence_all(&mut self, world: &World, ids: &[CompactString]) -> Changes {
+    pub fn fence_all(&mut self, world: &CoordinatorInputs, ids: &[CompactString]) -> Changes {
         let leaving: BTreeSet<CompactString> = ids
             .iter()
             .filter(|id| self.members.contains_key(*id))

@@ -27,7 +27,7 @@ pub const LEAVE_FOR_NOW: i32 = -2;
 /// Partitions by topic.
 pub type Partitions = SortedMap<Uuid, SortedSet<PartitionId>>;
 /// Partitions by topic, each with the epoch at which the member got it.
-pub type Held = SortedMap<Uuid, SortedMap<PartitionId, i32>>;
+pub type PartitionEpochs = SortedMap<Uuid, SortedMap<PartitionId, i32>>;
 
 /// A member of a consumer group. Its two parts are stored in separate records, and are shared so that a clone is cheap.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,16 +64,16 @@ pub struct CurrentAssignment {
     pub epoch: i32,
     /// The epoch before the last step. A member that has missed a response may still send it.
     pub previous_epoch: i32,
-    pub state: State,
+    pub state: MemberState,
     /// Partitions that the member may read.
-    pub assigned: Held,
+    pub assigned: PartitionEpochs,
     /// Partitions that the member must revoke before it moves to the next epoch.
-    pub revoking: Held,
+    pub revoking: PartitionEpochs,
 }
 
 /// State of a member during a rebalance, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum MemberState {
     /// The member has all partitions of its target at its epoch.
     Stable,
     /// The member still has to revoke partitions.
@@ -103,7 +103,7 @@ impl Member {
 
     /// Whether the member has completely reached its target of this epoch.
     pub fn reached(&self, epoch: i32) -> bool {
-        self.standing.state == State::Stable && self.standing.epoch == epoch
+        self.standing.state == MemberState::Stable && self.standing.epoch == epoch
     }
 }
 
@@ -263,9 +263,9 @@ impl Default for CurrentAssignment {
         CurrentAssignment {
             epoch: JOIN,
             previous_epoch: -1,
-            state: State::Stable,
-            assigned: Held::new(),
-            revoking: Held::new(),
+            state: MemberState::Stable,
+            assigned: PartitionEpochs::new(),
+            revoking: PartitionEpochs::new(),
         }
     }
 }
@@ -287,7 +287,7 @@ impl CurrentAssignment {
         CurrentAssignment {
             epoch: LEAVE_FOR_NOW,
             assigned: self.assigned.iter().map(|(id, held)| (*id, zeroed(held))).collect(),
-            revoking: Held::new(),
+            revoking: PartitionEpochs::new(),
             ..self.clone()
         }
     }
@@ -299,7 +299,7 @@ impl CurrentAssignment {
         CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            state: State::from_code(value.state),
+            state: MemberState::from_code(value.state),
             assigned: read_held(&value.assigned_partitions, epoch),
             revoking: read_held(&value.partitions_pending_revocation, epoch),
         }
@@ -323,14 +323,14 @@ impl CurrentAssignment {
 
     /// The epoch since which the member has had this partition.
     pub fn held_since(&self, topic_id: Uuid, index: PartitionId) -> Option<i32> {
-        let find = |held: &Held| held.get(&topic_id).and_then(|held| held.get(&index)).copied();
+        let find = |held: &PartitionEpochs| held.get(&topic_id).and_then(|held| held.get(&index)).copied();
         find(&self.assigned).or_else(|| find(&self.revoking))
     }
 }
 
 /// Reads partitions from a record. If a topic does not have one epoch per partition, all its partitions get `epoch`.
-fn read_held(topics: &[current::TopicPartitions], epoch: i32) -> Held {
-    let mut held = Held::new();
+fn read_held(topics: &[current::TopicPartitions], epoch: i32) -> PartitionEpochs {
+    let mut held = PartitionEpochs::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();
         let whole = epochs.len() == topic.partitions.len();
@@ -344,7 +344,7 @@ fn read_held(topics: &[current::TopicPartitions], epoch: i32) -> Held {
     held
 }
 
-fn write_held(held: &Held) -> Vec<current::TopicPartitions> {
+fn write_held(held: &PartitionEpochs) -> Vec<current::TopicPartitions> {
     let written = held.iter().map(|(id, partitions)| current::TopicPartitions {
         topic_id: *id,
         partitions: partitions.keys().copied().collect(),
@@ -353,23 +353,23 @@ fn write_held(held: &Held) -> Vec<current::TopicPartitions> {
     written.collect()
 }
 
-impl State {
+impl MemberState {
     /// The number that stands for this state in the current assignment record.
     pub fn code(self) -> i8 {
         match self {
-            State::Stable => 0,
-            State::Unrevoked => 1,
-            State::Unreleased => 2,
-            State::Unknown => 127,
+            MemberState::Stable => 0,
+            MemberState::Unrevoked => 1,
+            MemberState::Unreleased => 2,
+            MemberState::Unknown => 127,
         }
     }
 
-    pub fn from_code(code: i8) -> State {
+    pub fn from_code(code: i8) -> MemberState {
         match code {
-            0 => State::Stable,
-            1 => State::Unrevoked,
-            2 => State::Unreleased,
-            _ => State::Unknown,
+            0 => MemberState::Stable,
+            1 => MemberState::Unrevoked,
+            2 => MemberState::Unreleased,
+            _ => MemberState::Unknown,
         }
     }
 }
@@ -389,9 +389,9 @@ mod tests {
         let standing = CurrentAssignment {
             epoch: 7,
             previous_epoch: 6,
-            state: State::Unrevoked,
-            assigned: Held::from([(topic, held)]),
-            revoking: Held::from([(topic, SortedMap::from([(1, 2)]))]),
+            state: MemberState::Unrevoked,
+            assigned: PartitionEpochs::from([(topic, held)]),
+            revoking: PartitionEpochs::from([(topic, SortedMap::from([(1, 2)]))]),
         };
         let mut record = standing.to_record();
         assert_eq!(CurrentAssignment::from_record(&record), standing);
@@ -404,6 +404,6 @@ mod tests {
         assert_eq!(standing.away().held_since(topic, 4), Some(0));
         assert_eq!(standing.away().held_since(topic, 1), None);
         record.state = 9;
-        assert_eq!(CurrentAssignment::from_record(&record).state, State::Unknown);
+        assert_eq!(CurrentAssignment::from_record(&record).state, MemberState::Unknown);
     }
 }

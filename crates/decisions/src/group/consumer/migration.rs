@@ -6,7 +6,7 @@ use crate::group::consumer::member::Member;
 use crate::group::consumer::{ConsumerGroup, Refusal};
 use crate::group::embedded;
 use crate::group::records::Record;
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use std::collections::BTreeSet;
 
@@ -23,7 +23,12 @@ pub struct Downgrade {
 
 impl ConsumerGroup {
     /// Makes a consumer group from members that already have their target assignment.
-    pub fn upgraded(world: &World, id: &CompactString, epoch: i32, members: &[Member]) -> (ConsumerGroup, Vec<Record>) {
+    pub fn upgraded(
+        world: &CoordinatorInputs,
+        id: &CompactString,
+        epoch: i32,
+        members: &[Member],
+    ) -> (ConsumerGroup, Vec<Record>) {
         let mut group = ConsumerGroup::new(id.clone());
         let about = members
             .iter()
@@ -48,7 +53,7 @@ impl ConsumerGroup {
     }
 
     /// Checks whether a classic group can be converted.
-    pub fn check_upgrade(&mut self, world: &World, classic: &ClassicGroup) -> Result<(), Refusal> {
+    pub fn check_upgrade(&mut self, world: &CoordinatorInputs, classic: &ClassicGroup) -> Result<(), Refusal> {
         let settings = self.settings(world);
         let why = if !settings.migration.upgrades() {
             "online upgrade is disabled."
@@ -63,7 +68,7 @@ impl ConsumerGroup {
     }
 
     /// Whether the group becomes a classic group when these members leave. All of them must be members.
-    pub(super) fn downgrades_without(&mut self, world: &World, leaving: &BTreeSet<CompactString>) -> bool {
+    pub(super) fn downgrades_without(&mut self, world: &CoordinatorInputs, leaving: &BTreeSet<CompactString>) -> bool {
         let known = leaving.iter().filter_map(|id| self.members.get(id));
         let classic = known.filter(|member| member.is_classic()).count();
         let staying = self.members.len() - leaving.len();
@@ -71,13 +76,13 @@ impl ConsumerGroup {
     }
 
     /// Whether the group becomes a classic group when a classic static member replaces this one.
-    pub(super) fn downgrades_replacing(&mut self, world: &World, replaced: &Member) -> bool {
+    pub(super) fn downgrades_replacing(&mut self, world: &CoordinatorInputs, replaced: &Member) -> bool {
         let members = self.members.len();
         !replaced.is_classic() && self.index.classic + 1 == members && self.may_downgrade(world, members)
     }
 
     /// Whether the migration policy allows a downgrade, and this many members fit into a classic group.
-    fn may_downgrade(&mut self, world: &World, members: usize) -> bool {
+    fn may_downgrade(&mut self, world: &CoordinatorInputs, members: usize) -> bool {
         let most = world.config.values().int("group.max.size");
         self.settings(world).migration.downgrades() && usize::try_from(most).is_ok_and(|most| members <= most)
     }

@@ -13,6 +13,7 @@
 //! one member.
 
 mod apply;
+pub mod assignment_input;
 pub mod assignor;
 mod classic;
 pub mod commit;
@@ -28,7 +29,6 @@ mod range;
 mod reconcile;
 mod regex;
 mod resolve;
-pub mod roll;
 mod settings;
 pub mod target;
 #[cfg(test)]
@@ -44,13 +44,13 @@ pub use crate::group::consumer::apply::subject;
 pub use crate::group::consumer::describe::GroupState;
 use crate::group::consumer::hash::TopicHashes;
 use crate::group::consumer::index::Index;
-use crate::group::consumer::member::{Member, Partitions, State};
+use crate::group::consumer::member::{Member, MemberState, Partitions};
 pub use crate::group::consumer::migration::Downgrade;
 pub use crate::group::consumer::regex::{Pattern, fault};
-use crate::group::consumer::settings::Settings;
+use crate::group::consumer::settings::ConsumerGroupSettings;
 use crate::group::records::Record;
 use crate::group::sorted::{SortedMap, SortedSet};
-use crate::metadata::World;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Offset, Timestamp};
@@ -127,7 +127,7 @@ pub struct Changes {
 
 impl Changes {
     /// Sets a timer to expire `after_ms` from now, replacing an earlier time.
-    pub fn set_timer(&mut self, world: &World, timer: Timer, after_ms: i32) {
+    pub fn set_timer(&mut self, world: &CoordinatorInputs, timer: Timer, after_ms: i32) {
         let due = world.uptime + i64::from(after_ms.max(0));
         self.timers.push((timer, Some(due)));
     }
@@ -185,7 +185,7 @@ pub struct ConsumerGroup {
 #[derive(Debug, Default)]
 struct Soft {
     /// Cached configuration; read it through `ConsumerGroup::settings`.
-    settings: Option<Settings>,
+    settings: Option<ConsumerGroupSettings>,
     /// Cached hashes of the subscribed topics.
     hashes: TopicHashes,
     /// Offset of the image for which the metadata hash was last checked.
@@ -263,13 +263,13 @@ impl ConsumerGroup {
     }
 
     /// Returns the timers of a group that was just loaded.
-    pub fn loaded(&mut self, world: &World) -> Vec<(Timer, Option<Uptime>)> {
+    pub fn loaded(&mut self, world: &CoordinatorInputs) -> Vec<(Timer, Option<Uptime>)> {
         let session = i64::from(self.settings(world).session_timeout_ms);
         let mut timers = Vec::with_capacity(self.members.len());
         for member in self.members.values() {
             timers.push((Timer::Session(member.id.clone()), Some(world.uptime + session)));
             // The log does not say since when the member is revoking, so it gets a full rebalance timeout again.
-            if member.standing.state == State::Unrevoked {
+            if member.standing.state == MemberState::Unrevoked {
                 let due = world.uptime + i64::from(member.about.rebalance_timeout_ms.max(0));
                 self.soft.revoking_since.insert(member.id.clone(), member.epoch());
                 timers.push((Timer::Rebalance(member.id.clone()), Some(due)));
@@ -300,7 +300,7 @@ impl ConsumerGroup {
     }
 
     /// The group's configuration, read again if it has changed since the last call.
-    fn settings(&mut self, world: &World) -> &Settings {
+    fn settings(&mut self, world: &CoordinatorInputs) -> &ConsumerGroupSettings {
         let current = self
             .soft
             .settings
@@ -308,7 +308,7 @@ impl ConsumerGroup {
             .filter(|settings| settings.are_of(&self.id, world));
         self.soft
             .settings
-            .insert(current.unwrap_or_else(|| Settings::of(&self.id, world)))
+            .insert(current.unwrap_or_else(|| ConsumerGroupSettings::of(&self.id, world)))
     }
 
     pub fn epoch(&self) -> i32 {

@@ -4,14 +4,14 @@
 //! the new epoch and gets the partitions that are free. The rest follow when other members have revoked them.
 
 use crate::group::consumer::Refusal;
-use crate::group::consumer::member::{CurrentAssignment, Held, Partitions, State};
+use crate::group::consumer::member::{CurrentAssignment, MemberState, PartitionEpochs, Partitions};
 use crate::group::sorted::SortedSet;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_schema::consumer_group_heartbeat_request::TopicPartitions;
 use std::collections::BTreeSet;
 
 /// Everything that the next step of a member depends on.
-pub struct Step<'a> {
+pub struct ReconcileInput<'a> {
     /// The epoch of the target assignment, which the member reaches once it has nothing left to revoke.
     pub target_epoch: i32,
     /// The member's part of the target assignment.
@@ -25,20 +25,24 @@ pub struct Step<'a> {
     pub taken: &'a dyn Fn(Uuid, PartitionId) -> bool,
 }
 
-impl Step<'_> {
+impl ReconcileInput<'_> {
     /// Returns the member's state after this step. It is unchanged if the member cannot move yet.
     pub fn from(&self, standing: &CurrentAssignment) -> Result<CurrentAssignment, Refusal> {
         match standing.state {
-            State::Stable if standing.epoch != self.target_epoch => Ok(self.advance(standing, standing.epoch)),
-            State::Stable if self.subscription_changed => Ok(self.drop_unwanted(standing)),
-            State::Stable => Ok(standing.clone()),
-            State::Unrevoked if !self.still_owns(&standing.revoking) => Ok(self.advance(standing, standing.epoch)),
-            State::Unrevoked if self.subscription_changed => Ok(self.drop_unwanted(standing)),
-            State::Unrevoked => Ok(standing.clone()),
-            State::Unreleased => Ok(self.advance(standing, standing.epoch)),
+            MemberState::Stable if standing.epoch != self.target_epoch => Ok(self.advance(standing, standing.epoch)),
+            MemberState::Stable if self.subscription_changed => Ok(self.drop_unwanted(standing)),
+            MemberState::Stable => Ok(standing.clone()),
+            MemberState::Unrevoked if !self.still_owns(&standing.revoking) => {
+                Ok(self.advance(standing, standing.epoch))
+            }
+            MemberState::Unrevoked if self.subscription_changed => Ok(self.drop_unwanted(standing)),
+            MemberState::Unrevoked => Ok(standing.clone()),
+            MemberState::Unreleased => Ok(self.advance(standing, standing.epoch)),
             // A later release wrote this state. The member can start over once it owns nothing.
-            State::Unknown if self.owned.is_some_and(<[_]>::is_empty) => Ok(self.advance(standing, self.target_epoch)),
-            State::Unknown => Err(Refusal::new(
+            MemberState::Unknown if self.owned.is_some_and(<[_]>::is_empty) => {
+                Ok(self.advance(standing, self.target_epoch))
+            }
+            MemberState::Unknown => Err(Refusal::new(
                 ErrorCode::FencedMemberEpoch,
                 "The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.",
             )),
@@ -48,7 +52,7 @@ impl Step<'_> {
     /// Moves the member towards the target. If it has to revoke partitions first, it gets `epoch` and no new
     /// partitions. Otherwise it gets the target epoch and every partition of its target that is free.
     fn advance(&self, standing: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
-        let (mut assigned, mut revoking) = (Held::new(), Held::new());
+        let (mut assigned, mut revoking) = (PartitionEpochs::new(), PartitionEpochs::new());
         let nothing = SortedSet::new();
         let wanted = |topic: &Uuid| {
             if self.topics.contains(topic) {
@@ -72,20 +76,20 @@ impl Step<'_> {
             return CurrentAssignment {
                 epoch,
                 previous_epoch: standing.epoch,
-                state: State::Unrevoked,
+                state: MemberState::Unrevoked,
                 assigned,
                 revoking,
             };
         }
         // Nothing is left to revoke, so the member gets those partitions of its target that no other member has.
-        let mut state = State::Stable;
+        let mut state = MemberState::Stable;
         for topic in self.target.keys() {
             for index in wanted(topic) {
                 if assigned.get(topic).is_some_and(|held| held.contains_key(index)) {
                     continue;
                 }
                 if (self.taken)(*topic, *index) {
-                    state = State::Unreleased;
+                    state = MemberState::Unreleased;
                 } else {
                     assigned.change(*topic, |held| held.insert(*index, self.target_epoch));
                 }
@@ -96,14 +100,14 @@ impl Step<'_> {
             previous_epoch: standing.epoch,
             state,
             assigned,
-            revoking: Held::new(),
+            revoking: PartitionEpochs::new(),
         }
     }
 
     /// Partitions of topics that the member no longer subscribes to are revoked at once, without waiting for a new
     /// target assignment.
     fn drop_unwanted(&self, standing: &CurrentAssignment) -> CurrentAssignment {
-        let (assigned, unwanted): (Held, Held) = standing
+        let (assigned, unwanted): (PartitionEpochs, PartitionEpochs) = standing
             .assigned
             .clone()
             .into_iter()
@@ -122,7 +126,7 @@ impl Step<'_> {
         };
         if self.still_owns(&revoking) {
             CurrentAssignment {
-                state: State::Unrevoked,
+                state: MemberState::Unrevoked,
                 revoking,
                 ..next
             }
@@ -133,7 +137,7 @@ impl Step<'_> {
 
     /// Whether the member still owns a partition that it must revoke. A member that reports nothing may still have all
     /// of them.
-    fn still_owns(&self, revoking: &Held) -> bool {
+    fn still_owns(&self, revoking: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|topic| {
             let held = revoking.get(&topic.topic_id);

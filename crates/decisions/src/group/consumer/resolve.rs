@@ -9,7 +9,7 @@ use crate::group::consumer::matching::Meaning;
 use crate::group::consumer::target::Speaker;
 use crate::group::consumer::{Changes, ConsumerGroup, Note, Refusal, Resolved, Timer};
 use crate::group::sorted::SortedMap;
-use crate::metadata::{Image, World};
+use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Offset};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -32,7 +32,7 @@ impl ConsumerGroup {
     /// Stores the member's pattern, and starts matching if it is time.
     pub(super) fn change_regex(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         speaker: &Speaker<'_>,
         changes: &mut Changes,
     ) -> Result<RegexChange, Refusal> {
@@ -65,7 +65,7 @@ impl ConsumerGroup {
 
     /// Whether to match the patterns again: because one is new (`needed`) or has no result, the results are old, or
     /// topics were created or deleted. Never while a round is running or within `SHORTEST_INTERVAL_MS` of the last.
-    fn is_time_to_resolve(&mut self, world: &World, speaker: &Speaker<'_>, needed: bool) -> bool {
+    fn is_time_to_resolve(&mut self, world: &CoordinatorInputs, speaker: &Speaker<'_>, needed: bool) -> bool {
         let last = self.resolved.values().map(|resolved| resolved.timestamp).max();
         let last = last.max(self.soft.in_vain_at);
         // A time in the future means that the clock was set back. It counts as long ago.
@@ -131,7 +131,7 @@ impl ConsumerGroup {
 
     /// Stores the matches of some patterns. Returns `true` if any of them has changed. `version` is the offset of the
     /// image that they were matched against.
-    pub fn learn(&self, world: &World, piece: Vec<Meaning>, version: Offset) -> (Changes, bool) {
+    pub fn learn(&self, world: &CoordinatorInputs, piece: Vec<Meaning>, version: Offset) -> (Changes, bool) {
         let (mut changes, mut changed) = (Changes::default(), false);
         for (regex, topics) in piece {
             // The last member with this pattern may have left in the meantime.
@@ -151,12 +151,12 @@ impl ConsumerGroup {
     }
 
     /// Called when the matches could not be written. This delays the next round of matching.
-    pub fn resolved_in_vain(&mut self, world: &World) {
+    pub fn resolved_in_vain(&mut self, world: &CoordinatorInputs) {
         self.soft.in_vain_at = Some(world.now);
     }
 
     /// Called when all matches are stored. Increases the group epoch if anything has changed.
-    pub fn finish_resolving(&mut self, world: &World, image: &Image, changed: bool) -> Changes {
+    pub fn finish_resolving(&mut self, world: &CoordinatorInputs, image: &Image, changed: bool) -> Changes {
         (self.soft.is_resolving, self.soft.visible) = (false, None);
         self.soft.resolved_topics = Some(topics_as_number(image));
         let mut changes = Changes::default();

@@ -1,7 +1,7 @@
 //! Configuration of a group. It is cached until the group's or the broker's configuration changes.
 
 use crate::group::consumer::assignor::Assignor;
-use crate::metadata::{ConfigMap, ConfigResource, ResourceKind, World};
+use crate::metadata::{ConfigMap, ConfigResource, CoordinatorInputs, ResourceKind};
 use compact_str::CompactString;
 use ottla_base::config::{BrokerConfig, Properties, group};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Migration {
 
 /// The values that apply to one group.
 #[derive(Debug)]
-pub struct Settings {
+pub struct ConsumerGroupSettings {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
     /// Minimum time between two target assignments; 0 for no limit.
@@ -56,9 +56,9 @@ pub struct Settings {
     own: Option<Arc<ConfigMap>>,
 }
 
-impl Settings {
+impl ConsumerGroupSettings {
     /// Reads the values for this group. Its own configs override the broker's; if they are invalid, the broker's apply.
-    pub fn of(id: &CompactString, world: &World) -> Settings {
+    pub fn of(id: &CompactString, world: &CoordinatorInputs) -> ConsumerGroupSettings {
         let broker = world.config.values();
         let own = own(id, world).cloned();
         let given: Properties = own
@@ -72,7 +72,7 @@ impl Settings {
             None => broker.int(&format!("group.{name}")),
         };
         let assignors = broker.list("group.consumer.assignors").iter();
-        Settings {
+        ConsumerGroupSettings {
             session_timeout_ms: value("consumer.session.timeout.ms"),
             heartbeat_interval_ms: value("consumer.heartbeat.interval.ms"),
             assignment_interval_ms: value("consumer.assignment.interval.ms"),
@@ -87,7 +87,7 @@ impl Settings {
 
     /// Whether these settings are still up to date. A changed configuration is a new `Arc`, so comparing pointers is
     /// enough.
-    pub fn are_of(&self, id: &CompactString, world: &World) -> bool {
+    pub fn are_of(&self, id: &CompactString, world: &CoordinatorInputs) -> bool {
         let same = match (&self.own, own(id, world)) {
             (None, None) => true,
             (Some(ours), Some(theirs)) => Arc::ptr_eq(ours, theirs),
@@ -102,7 +102,7 @@ impl Settings {
     }
 }
 
-fn own<'a>(id: &CompactString, world: &'a World) -> Option<&'a Arc<ConfigMap>> {
+fn own<'a>(id: &CompactString, world: &'a CoordinatorInputs) -> Option<&'a Arc<ConfigMap>> {
     world
         .image
         .config(&ConfigResource::new(ResourceKind::Group, id.clone()))

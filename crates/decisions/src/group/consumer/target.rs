@@ -5,15 +5,15 @@
 //! starts a background task (`begin_assigning`), and members keep their old targets until `finish_assigning` has
 //! written the new ones.
 
+use crate::group::consumer::assignment_input::{AssignmentInput, Enrolled};
 use crate::group::consumer::assignor::Assignor;
 use crate::group::consumer::index::{decrease, increase};
 use crate::group::consumer::member::{Member, MemberInfo, Partitions, topic_ids};
-use crate::group::consumer::roll::{AssignmentInput, Enrolled};
 use crate::group::consumer::{Changes, ConsumerGroup, Timer};
 use crate::group::records::Record;
 use crate::group::sorted::SortedMap;
 use crate::group::{VisibleTopics, size};
-use crate::metadata::{Image, World};
+use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_base::types::Uuid;
 use std::collections::BTreeSet;
@@ -59,7 +59,7 @@ impl ConsumerGroup {
     /// members.
     pub(super) fn update_target(
         &mut self,
-        world: &World,
+        world: &CoordinatorInputs,
         epoch: i32,
         speaker: &Speaker<'_>,
         changes: &mut Changes,
@@ -80,16 +80,16 @@ impl ConsumerGroup {
         }
         // The group does not have this heartbeat's changes yet, so the member is added to the input separately.
         let others = |id: &CompactString| *id != speaker.member.id && Some(id) != speaker.replaces;
-        let mut roll = self.roll(world, epoch, assignor, others);
+        let mut input = self.assignment_input(world, epoch, assignor, others);
         let own = Enrolled {
             id: speaker.member.id.clone(),
             about: speaker.about.clone(),
             target: self.target(speaker.replaces.unwrap_or(&speaker.member.id)),
         };
-        let place = roll.members.partition_point(|member| member.id < own.id);
-        roll.members.insert(place, own);
+        let place = input.members.partition_point(|member| member.id < own.id);
+        input.members.insert(place, own);
         let mut own = Arc::default();
-        for (id, target) in roll.assign() {
+        for (id, target) in input.assign() {
             let known_as = speaker.replaces.filter(|_| id == speaker.member.id);
             changes.records.extend(self.new_target(&id, known_as, &target));
             if id == speaker.member.id {
@@ -117,9 +117,9 @@ impl ConsumerGroup {
     }
 
     /// Copies the input of an assignment, with those members that `among` accepts.
-    fn roll(
+    fn assignment_input(
         &self,
-        world: &World,
+        world: &CoordinatorInputs,
         epoch: i32,
         assignor: Assignor,
         among: impl Fn(&CompactString) -> bool,
@@ -156,18 +156,24 @@ impl ConsumerGroup {
     }
 
     /// Copies what a background task needs to compute an assignment for the current state of the group.
-    pub fn begin_assigning(&mut self, world: &World) -> AssignmentInput {
+    pub fn begin_assigning(&mut self, world: &CoordinatorInputs) -> AssignmentInput {
         self.soft.is_assigning = true;
         let asked = self.index.assignors.clone();
         let assignor = self.most_asked(world, &asked);
-        self.roll(world, self.epoch, assignor, |_| true)
+        self.assignment_input(world, self.epoch, assignor, |_| true)
     }
 
     /// Writes as many of the computed targets as fit into `room` bytes, and returns whether that was all.
     ///
     /// Members that have left meanwhile get none. If a member has joined without a new epoch, by replacing a static
     /// member, the next heartbeat starts again.
-    pub fn finish_assigning(&mut self, world: &World, epoch: i32, targets: &Targets, room: usize) -> (Changes, bool) {
+    pub fn finish_assigning(
+        &mut self,
+        world: &CoordinatorInputs,
+        epoch: i32,
+        targets: &Targets,
+        room: usize,
+    ) -> (Changes, bool) {
         let mut changes = Changes::default();
         let here = targets.iter().filter(|(id, _)| self.members.contains_key(id));
         let has_all = here.clone().count() == self.members.len();
@@ -193,7 +199,7 @@ impl ConsumerGroup {
     }
 
     /// The assignor that most members ask for; in a tie, the one that comes first in the configuration.
-    fn preferred_assignor(&mut self, world: &World, speaker: &Speaker<'_>) -> Assignor {
+    fn preferred_assignor(&mut self, world: &CoordinatorInputs, speaker: &Speaker<'_>) -> Assignor {
         let mut asked = self.index.assignors.clone();
         let before = speaker.member.about.server_assignor.iter();
         before.for_each(|name| decrease(&mut asked, name));
@@ -206,7 +212,11 @@ impl ConsumerGroup {
     }
 
     /// The configured assignor with the most votes in `asked`. Without any votes, that is the first one.
-    pub(super) fn most_asked(&mut self, world: &World, asked: &SortedMap<CompactString, usize>) -> Assignor {
+    pub(super) fn most_asked(
+        &mut self,
+        world: &CoordinatorInputs,
+        asked: &SortedMap<CompactString, usize>,
+    ) -> Assignor {
         let settings = self.settings(world);
         let votes = |assignor: &Assignor| -> usize {
             let for_it = asked

@@ -4,7 +4,7 @@ use crate::group::consumer::matching::Matching;
 use crate::group::consumer::{Changes, ConsumerGroup, Refusal, Timer};
 use crate::group::records::Record;
 use crate::group::{Client, VisibleTopics, consumer};
-use crate::metadata::{Image, MetadataRecord, Replay, World};
+use crate::metadata::{CoordinatorInputs, Image, MetadataRecord, Replay};
 use ottla_base::clock::Uptime;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::machine::Written;
@@ -132,12 +132,12 @@ impl House {
         }
     }
 
-    pub fn world(&mut self) -> World {
+    pub fn world(&mut self) -> CoordinatorInputs {
         let offset = self.cluster.replay.image().offset;
         if self.image.as_ref().is_none_or(|image| image.offset != offset) {
             self.image = Some(Arc::new(self.cluster.image()));
         }
-        World {
+        CoordinatorInputs {
             now: self.now,
             uptime: Uptime(self.now),
             image: self.image.clone().unwrap(),
@@ -197,10 +197,10 @@ impl House {
         }
         if self.timers.remove(&Timer::Assign).is_some() {
             let world = self.world();
-            let roll = self.group.begin_assigning(&world);
-            let (targets, mut is_done) = (roll.assign(), false);
+            let input = self.group.begin_assigning(&world);
+            let (targets, mut is_done) = (input.assign(), false);
             while !is_done {
-                let (changes, done) = self.group.finish_assigning(&world, roll.epoch, &targets, 100_000);
+                let (changes, done) = self.group.finish_assigning(&world, input.epoch, &targets, 100_000);
                 is_done = done;
                 self.carry_out(changes);
             }

@@ -3,7 +3,7 @@
 //! An offset expires after `offsets.retention.minutes`, but never while a member subscribes to its topic. That time
 //! counts from the commit, or, in an empty classic group, from the moment when the group became empty.
 
-use crate::group::classic::{ClassicGroup, State};
+use crate::group::classic::{ClassicGroup, ClassicGroupState};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer_dispatch::set_timers;
 use crate::group::groups::Group;
@@ -149,8 +149,8 @@ fn expired(
     let since_empty = match (group.protocol_type(), group.state()) {
         // Clients that store offsets without being a member of a group.
         ("", _) => None,
-        (_, State::Empty) => group.state_since(),
-        (_, State::Stable) if group.uses_consumer_protocol() && group.knows_topics() => None,
+        (_, ClassicGroupState::Empty) => group.state_since(),
+        (_, ClassicGroupState::Stable) if group.uses_consumer_protocol() && group.knows_topics() => None,
         _ => return None,
     };
     let is_over = |committed: &Committed| match committed.expire_timestamp {

@@ -4,7 +4,7 @@
 //! The model knows only who reads which partition. Two clients must never read the same partition. Once the clients
 //! stop changing, every partition must be read, whichever protocol the group uses by then.
 
-use crate::group::classic::State;
+use crate::group::classic::ClassicGroupState;
 use crate::group::consumer::testing::{Cluster, beat};
 use crate::group::groups::Group;
 use crate::group::testing::{Driver, client, join};
@@ -155,9 +155,9 @@ impl Story {
         let is_in = |peer: &Peer| !peer.is_classic || peer.phase == Phase::In;
         match self.driver.machine.groups.get("g") {
             Some(Group::Classic(group)) => match group.state() {
-                State::Empty => false,
-                State::Stable => !self.peers.iter().all(is_in),
-                State::PreparingRebalance | State::CompletingRebalance => true,
+                ClassicGroupState::Empty => false,
+                ClassicGroupState::Stable => !self.peers.iter().all(is_in),
+                ClassicGroupState::PreparingRebalance | ClassicGroupState::CompletingRebalance => true,
             },
             _ => false,
         }

@@ -28,7 +28,7 @@ pub trait LocalLog {
 
 /// Settings that do not change while a node runs.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct ObserverSettings {
     pub asker: Asker,
     /// The configured controllers, asked in turn if no leader is known or the leader does not answer. Never empty.
     pub servers: Vec<Address>,
@@ -48,7 +48,7 @@ pub struct KnownLeader {
     pub address: Option<Address>,
 }
 
-/// The result of `Follower::next`: send a request to this address, or call `next` again at this time.
+/// The result of `QuorumObserver::next`: send a request to this address, or call `next` again at this time.
 #[derive(Debug, PartialEq)]
 pub enum Step {
     Ask(Address, Question),
@@ -69,8 +69,8 @@ pub enum Answer {
     Snapshot(FetchSnapshotResponse),
 }
 
-/// An action that the caller of `Follower::answered` must carry out before the next request. Several effects must be
-/// carried out in their order. `Truncate` removes all records from its offset on, because the leader does not have
+/// An action that the caller of `QuorumObserver::answered` must carry out before the next request. Several effects must
+/// be carried out in their order. `Truncate` removes all records from its offset on, because the leader does not have
 /// them.
 #[derive(Debug, PartialEq)]
 pub enum Effect {

@@ -32,7 +32,7 @@ fn at(port: i32) -> Address {
 
 /// An observer in a test. The configured servers listen on ports 1 and 2; the leader with id N reports port 90 + N.
 struct Story {
-    follower: Follower,
+    follower: QuorumObserver,
     log: FakeLog,
     now: Timestamp,
 }
@@ -47,7 +47,7 @@ impl Story {
             fetch_bytes: 1 << 20,
             snapshot_bytes: 100,
         };
-        let rules = Rules {
+        let rules = ObserverSettings {
             asker,
             servers: vec![at(1), at(2)],
             voters: Vec::new(),
@@ -55,7 +55,7 @@ impl Story {
             retry_backoff_ms: BACKOFF_MS,
         };
         Story {
-            follower: Follower::new(rules, epoch, 0),
+            follower: QuorumObserver::new(rules, epoch, 0),
             log,
             now: 1_000,
         }

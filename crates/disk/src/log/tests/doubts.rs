@@ -33,7 +33,7 @@ fn stopped(clean: bool, knows_extent: bool) -> Stopped {
     let known = if clean { world.stop() } else { world.known() };
     let known = Known {
         replicated: true,
-        extent_at_stop: knows_extent.then(|| world.log.reach()),
+        extent_at_stop: knows_extent.then(|| world.log.current_extent()),
         ..known
     };
     Stopped { world, known, whole }
@@ -216,7 +216,7 @@ fn killed_after_compaction() -> (World, Known) {
     }
     let known = Known {
         replicated: true,
-        extent_at_stop: Some(world.log.reach()),
+        extent_at_stop: Some(world.log.current_extent()),
         ..world.known()
     };
     (world, known)
@@ -314,7 +314,7 @@ fn lost_transaction_indexes_are_rebuilt_even_without_producer_snapshots() {
             world.log.flush(world.log.end_offset(), NOW).unwrap();
             let known = if clean { world.stop() } else { world.known() };
             let known = Known {
-                extent_at_stop: knows_extent.then(|| world.log.reach()),
+                extent_at_stop: knows_extent.then(|| world.log.current_extent()),
                 ..known
             };
             for name in world.names() {

@@ -147,7 +147,7 @@ fn tables() -> Broker {
 /// Offset of a partition in the cleaner checkpoint of a log dir.
 fn written(broker: &Broker, dir: &str, partition: PartitionId) -> Option<Offset> {
     match checkpoint::read(&broker.path(dir).join(checkpoint::CLEANER_OFFSETS)).unwrap() {
-        checkpoint::Read::Offsets(offsets) => offsets.get(&("t".into(), partition)).copied(),
+        checkpoint::CheckpointContent::Offsets(offsets) => offsets.get(&("t".into(), partition)).copied(),
         _ => None,
     }
 }

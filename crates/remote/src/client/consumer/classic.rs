@@ -8,9 +8,9 @@
 use crate::client::Client;
 use crate::client::consumer::member::{Member, ask, find};
 use crate::client::consumer::range::Wish;
-use crate::client::consumer::settings::Settings;
+use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::consumer::{News, range};
-use crate::client::coordinators::is_moving;
+use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use crate::client::link::Link;
 use bytes::Bytes;
@@ -87,7 +87,7 @@ impl Member {
                 return Ok(());
             }
             ErrorCode::CoordinatorLoadInProgress => {}
-            code if is_moving(code) || code == ErrorCode::RequestTimedOut => self.coordinator = None,
+            code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator = None,
             _ => return Err(failure),
         }
         sleep(self.settings.retry_backoff).await;
@@ -217,7 +217,7 @@ struct Route {
 async fn beat(
     Route { mut link, mut client }: Route,
     request: HeartbeatRequest,
-    settings: Arc<Settings>,
+    settings: Arc<ConsumerSettings>,
     polled: Arc<Mutex<Instant>>,
     news: mpsc::Sender<News>,
 ) {
@@ -232,7 +232,7 @@ async fn beat(
         match answer.map(|answer| answer.map(|answer| ErrorCode::from_code(answer.error_code))) {
             Some(Ok(ErrorCode::None)) => {}
             // Usually REBALANCE_IN_PROGRESS. Joining again handles the other errors, too.
-            Some(Ok(code)) if !is_moving(code) => break,
+            Some(Ok(code)) if !is_retriable(code) => break,
             // The new coordinator has loaded this member from the log, so the member keeps its partitions.
             _ => link = find(&mut client, &request.group_id, settings.retry_backoff).await,
         }

@@ -1,7 +1,7 @@
 //! Fetches records from one broker, with one request at a time. Each request names all its partitions; fetch sessions
 //! are not used.
 
-use crate::client::consumer::settings::Settings;
+use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::consumer::{News, Position};
 use crate::client::link::Link;
 use ottla_base::config::voters::Address;
@@ -35,7 +35,12 @@ pub struct Fetcher {
 
 impl Fetcher {
     /// The task connects with its first request, and again after a failure. Results arrive through `news`.
-    pub fn start(broker: NodeId, address: Address, settings: Arc<Settings>, news: mpsc::Sender<News>) -> Fetcher {
+    pub fn start(
+        broker: NodeId,
+        address: Address,
+        settings: Arc<ConsumerSettings>,
+        news: mpsc::Sender<News>,
+    ) -> Fetcher {
         let (requests, mut wanted) = mpsc::channel::<Vec<Position>>(1);
         let mut task = Tasks::new();
         task.spawn(async move {
@@ -67,7 +72,7 @@ impl Fetcher {
 async fn fetch(
     link: &mut Option<Link>,
     address: &Address,
-    settings: &Settings,
+    settings: &ConsumerSettings,
     asked: &[Position],
 ) -> io::Result<FetchResponse> {
     let link = match link {

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::client::consumer::News;
-use crate::client::consumer::settings::Settings;
+use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::coordinators::Coordinated;
 use crate::client::failure::Failure;
 use crate::client::link::Link;
@@ -34,7 +34,7 @@ impl Epoch {
 
 /// The consumer's membership in its group.
 pub struct Member {
-    pub(super) settings: Arc<Settings>,
+    pub(super) settings: Arc<ConsumerSettings>,
     pub(super) group: CompactString,
     /// The member id; empty until the member has one.
     pub(super) id: CompactString,
@@ -50,7 +50,7 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn new(settings: Arc<Settings>, group: &str, news: mpsc::Sender<News>) -> Member {
+    pub fn new(settings: Arc<ConsumerSettings>, group: &str, news: mpsc::Sender<News>) -> Member {
         Member {
             settings,
             group: group.into(),
@@ -100,7 +100,7 @@ impl Member {
         if self.settings.classic {
             self.leave_classic(client).await
         } else {
-            self.leave_for_good(client).await
+            self.send_leave_heartbeat(client).await
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::client::Client;
 use crate::client::consumer::chunk::{Arrived, Chunk, ReadProgress};
 use crate::client::consumer::fetcher::{Fetched, Fetcher};
 use crate::client::consumer::member::Member;
-use crate::client::consumer::settings::{Reset, Settings};
+use crate::client::consumer::settings::{ConsumerSettings, Reset};
 use crate::client::failure::Failure;
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
@@ -93,7 +93,7 @@ impl Partition {
 
 /// A change of the partitions that are assigned to this consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum AssignmentChange {
     Revoked(Vec<(CompactString, i32)>),
     Assigned(Vec<(CompactString, i32)>),
 }
@@ -108,7 +108,7 @@ pub struct Position {
 /// Reads records from a cluster. Call `assign` or one of the `subscribe` methods, then `poll` repeatedly, and `close`
 /// at the end.
 pub struct Consumer {
-    settings: Arc<Settings>,
+    settings: Arc<ConsumerSettings>,
     client: Client,
     subscription: Subscription,
     /// The subscribed topics, sorted. For a pattern, those that currently match.
@@ -133,11 +133,11 @@ pub struct Consumer {
     /// Time of the last automatic commit, whether or not it succeeded.
     committed: Instant,
     /// Rebalance events that the caller has not read yet, with their times.
-    pub changes: Vec<(Timestamp, Change)>,
+    pub changes: Vec<(Timestamp, AssignmentChange)>,
 }
 
 impl Consumer {
-    pub fn new(settings: Settings) -> Consumer {
+    pub fn new(settings: ConsumerSettings) -> Consumer {
         let (news, heard) = mpsc::channel(NEWS);
         let settings = Arc::new(settings);
         Consumer {

@@ -6,7 +6,7 @@
 use crate::client::consumer::Position;
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Start};
-use crate::client::coordinators::is_moving;
+use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
@@ -93,7 +93,7 @@ impl Consumer {
             self.client.ask_leader(NEWEST, "offsetFetch", node, &request).await
         };
         let answer: OffsetFetchResponse = match asked.await {
-            Err(failure) if is_moving(failure.code) => {
+            Err(failure) if is_retriable(failure.code) => {
                 member.forget_coordinator();
                 return Ok(());
             }

@@ -1,8 +1,8 @@
 //! Handles rebalances of the consumer's group.
 
 use crate::client::consumer::reconciling::{Partitions, Target};
-use crate::client::consumer::{Change, Consumer, Partition, Start, Subscription};
-use crate::client::coordinators::is_moving;
+use crate::client::consumer::{AssignmentChange, Consumer, Partition, Start, Subscription};
+use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use compact_str::CompactString;
 use ottla_base::system;
@@ -49,7 +49,8 @@ impl Consumer {
         for (topic, index) in &joined.assigned {
             self.assign(topic, *index, Start::Committed);
         }
-        self.changes.push((system::date(), Change::Assigned(joined.assigned)));
+        self.changes
+            .push((system::date(), AssignmentChange::Assigned(joined.assigned)));
         self.learn().await
     }
 
@@ -80,7 +81,7 @@ impl Consumer {
             for (topic, index) in &added {
                 self.assign(topic, *index, Start::Committed);
             }
-            self.changes.push((system::date(), Change::Assigned(added)));
+            self.changes.push((system::date(), AssignmentChange::Assigned(added)));
         }
         self.must_join = false;
         self.learn().await
@@ -105,13 +106,13 @@ impl Consumer {
                 .iter()
                 .any(|(topic, index)| chunk.topic == *topic && chunk.partition == *index)
         });
-        self.changes.push((system::date(), Change::Revoked(lost)));
+        self.changes.push((system::date(), AssignmentChange::Revoked(lost)));
     }
 
     /// Commits once more if automatic commits are on, and leaves the group. The caller sets a time limit.
     pub(super) async fn take_leave(&mut self) {
         if self.settings.auto_commit.is_some() {
-            while self.commit().await.is_err_and(|failure| is_moving(failure.code)) {
+            while self.commit().await.is_err_and(|failure| is_retriable(failure.code)) {
                 sleep(self.settings.retry_backoff).await;
             }
         }

@@ -7,8 +7,8 @@
 use crate::client::Client;
 use crate::client::consumer::News;
 use crate::client::consumer::member::{Epoch, Member, ask, find};
-use crate::client::consumer::settings::Settings;
-use crate::client::coordinators::is_moving;
+use crate::client::consumer::settings::ConsumerSettings;
+use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use crate::client::link::Link;
 use compact_str::CompactString;
@@ -75,7 +75,7 @@ impl Member {
                     ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.epoch.store(JOINS),
                     ErrorCode::CoordinatorLoadInProgress => {}
                     ErrorCode::UnsupportedVersion => return Err(Failure::new(failure.code, NOT_SUPPORTED)),
-                    code if is_moving(code) || code == ErrorCode::RequestTimedOut => self.forget_coordinator(),
+                    code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.forget_coordinator(),
                     _ => return Err(failure),
                 },
             }
@@ -154,7 +154,7 @@ impl Member {
 
     /// Sends the last heartbeat. A static member only says that it is away, and keeps its partitions until its session
     /// ends.
-    pub(super) async fn leave_for_good(&mut self, client: &mut Client) {
+    pub(super) async fn send_leave_heartbeat(&mut self, client: &mut Client) {
         // If there is no response, the session times out.
         if let Some(node) = self.coordinator
             && let Ok(mut link) = client.link(node, "consumerGroupHeartbeat").await
@@ -210,7 +210,7 @@ struct Heart {
     client: Client,
     request: ConsumerGroupHeartbeatRequest,
     epoch: Epoch,
-    settings: Arc<Settings>,
+    settings: Arc<ConsumerSettings>,
     polled: Arc<Mutex<Instant>>,
     news: mpsc::Sender<News>,
 }
@@ -235,7 +235,7 @@ impl Heart {
                         break;
                     }
                 }
-                Some(Ok(answer)) if !is_moving(ErrorCode::from_code(answer.error_code)) => break,
+                Some(Ok(answer)) if !is_retriable(ErrorCode::from_code(answer.error_code)) => break,
                 _ => self.link = find(&mut self.client, &self.request.group_id, self.settings.retry_backoff).await,
             }
         }

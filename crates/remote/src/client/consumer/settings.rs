@@ -1,7 +1,7 @@
 //! Settings of a consumer, from the properties of Kafka's consumer.
 
 use crate::client::properties::ClientProperties;
-use crate::client::settings::Settings as ClientSettings;
+use crate::client::settings::ClientSettings;
 use ottla_base::config::Properties;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub enum Reset {
 }
 
 /// The settings of a consumer.
-pub struct Settings {
+pub struct ConsumerSettings {
     pub client: ClientSettings,
     /// Whether to use the classic group protocol instead of the consumer protocol (KIP-848).
     pub classic: bool,
@@ -50,9 +50,9 @@ pub struct Settings {
     pub metadata_max_age: Duration,
 }
 
-impl Settings {
+impl ConsumerSettings {
     /// Keys that are not set get the defaults of Kafka's consumer. An error is one line for the user.
-    pub fn new(bootstrap: &str, given: &Properties) -> Result<Settings, String> {
+    pub fn new(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, String> {
         let wanted = ClientProperties(given);
         let reset = match wanted.text("auto.offset.reset") {
             None | Some("latest") => Reset::Latest,
@@ -72,7 +72,7 @@ impl Settings {
         let interval = wanted.milliseconds("auto.commit.interval.ms", 5_000)?;
         let group = wanted.text("group.id").filter(|group| !group.is_empty());
         let commits = wanted.flag("enable.auto.commit", true)? && group.is_some();
-        Ok(Settings {
+        Ok(ConsumerSettings {
             client: ClientSettings::new(bootstrap, given, "consumer-1")?,
             classic,
             remote_assignor: wanted.text("group.remote.assignor").map(str::to_owned),

@@ -37,7 +37,11 @@ pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
             // Missing metadata is asked for at most once per retry backoff.
             let recent = learned.is_some_and(|at| at.elapsed() < shared.settings.retry_backoff);
             // After a final error, only new records cause another request for a producer id.
-            let has_work = if was_refused { !state.is_empty() } else { !state.topics.is_empty() };
+            let has_work = if was_refused {
+                !state.is_empty()
+            } else {
+                !state.topics.is_empty()
+            };
             let identify = shared.settings.idempotent && state.identity.is_none() && has_work;
             (identify, (unknown || leaderless || state.stale || old) && !recent)
         };
@@ -192,7 +196,7 @@ fn give_up(shared: &Shared, before: Instant, why: impl Fn(&Queue, &Batch) -> Fai
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::producer::settings::Settings;
+    use crate::client::producer::settings::ProducerSettings;
     use crate::client::producer::{Outgoing, Producer};
     use ottla_base::config::Properties;
     use ottla_schema::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -202,7 +206,7 @@ mod tests {
         let properties = Properties::from([("transactional.id".to_owned(), "t".to_owned())]);
         let (report, reports) = std::sync::mpsc::channel();
         let producer = Producer::start(
-            Settings::new("127.0.0.1:1", &properties).unwrap(),
+            ProducerSettings::new("127.0.0.1:1", &properties).unwrap(),
             Box::new(move |delivery| report.send(delivery.outcome.clone()).unwrap()),
         );
         let shared = &producer.shared;

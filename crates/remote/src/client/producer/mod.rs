@@ -17,8 +17,8 @@ mod transaction;
 
 use crate::client::Client;
 use crate::client::failure::Failure;
-use crate::client::producer::settings::Settings;
-use crate::client::producer::state::{Appended, State};
+use crate::client::producer::settings::ProducerSettings;
+use crate::client::producer::state::{Appended, SendState};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::locks::Mutex;
 use ottla_base::record::build::RecordHeader;
@@ -77,8 +77,8 @@ pub type OnDelivery = Box<dyn Fn(&Delivery<'_>) + Send + Sync>;
 
 /// State that the application's task, the keeper and the senders share.
 struct Shared {
-    settings: Settings,
-    state: Mutex<State>,
+    settings: ProducerSettings,
+    state: Mutex<SendState>,
     /// Notified when a batch was delivered or the metadata has changed.
     changed: Notify,
     /// Notified when the keeper has something to do.
@@ -95,11 +95,11 @@ pub struct Producer {
 
 impl Producer {
     /// Starts the background tasks. No connection is opened before the first record.
-    pub fn start(settings: Settings, on_delivery: OnDelivery) -> Producer {
+    pub fn start(settings: ProducerSettings, on_delivery: OnDelivery) -> Producer {
         let client = Client::new(settings.client.clone());
         let shared = Arc::new(Shared {
             settings,
-            state: Mutex::new(State::default()),
+            state: Mutex::new(SendState::default()),
             changed: Notify::new(),
             asked: Notify::new(),
             on_delivery,

@@ -27,7 +27,7 @@ const ORDERS: u64 = 1 << 32;
 const LARGEST_RESERVE: usize = 64 << 10;
 
 /// A batch that still accepts records.
-pub struct Open {
+pub struct OpenBatch {
     pub builder: BatchBuilder,
     /// A value of the application for each record.
     pub marks: Vec<u64>,
@@ -152,7 +152,7 @@ fn numbered(
 
 /// Limits for the next request.
 #[derive(Clone, Copy)]
-pub struct Limits {
+pub struct RequestLimits {
     /// How long an open batch waits for more records.
     pub linger: Duration,
     /// Bytes that are left in the request.
@@ -174,7 +174,7 @@ pub struct Queue {
     /// Batches to send, in order. After a failure, this includes batches that were sent before.
     waiting: VecDeque<Batch>,
     /// The batch that gets new records. It comes after all in `waiting`.
-    open: Option<Open>,
+    open: Option<OpenBatch>,
     /// Number of batches that were taken and have no result yet.
     pub in_flight: usize,
     /// Set after a failure. Nothing is sent before this time, or while other batches are in flight.
@@ -201,12 +201,12 @@ impl Queue {
     }
 
     /// Returns a batch with room for a record of this size, and whether the batch is new. A full batch is closed first.
-    pub fn room_for(&mut self, size: usize, batch_size: usize, now: fn() -> Instant) -> (&mut Open, bool) {
+    pub fn room_for(&mut self, size: usize, batch_size: usize, now: fn() -> Instant) -> (&mut OpenBatch, bool) {
         if let Some(full) = self.open.take_if(|open| open.builder.size() + size > batch_size) {
             self.close(full);
         }
         let is_new = self.open.is_none();
-        let open = self.open.get_or_insert_with(|| Open {
+        let open = self.open.get_or_insert_with(|| OpenBatch {
             builder: BatchBuilder::new(BatchSpec::default()),
             marks: Vec::new(),
             began: now(),
@@ -217,7 +217,7 @@ impl Queue {
         (open, is_new)
     }
 
-    fn close(&mut self, open: Open) {
+    fn close(&mut self, open: OpenBatch) {
         self.next_order += ORDERS;
         self.waiting.push_back(Batch {
             order: self.next_order,
@@ -247,7 +247,7 @@ impl Queue {
 
     /// Returns the next batch to send, if it fits into the limits. With `only_numbered`, batches without a sequence
     /// number stay in the queue.
-    pub fn take(&mut self, now: Instant, limits: Limits) -> Option<Batch> {
+    pub fn take(&mut self, now: Instant, limits: RequestLimits) -> Option<Batch> {
         if self.due(limits.linger)? > now {
             return None;
         }
@@ -308,7 +308,7 @@ impl Queue {
 mod tests {
     use super::*;
 
-    const ALL: Limits = Limits {
+    const ALL: RequestLimits = RequestLimits {
         linger: Duration::ZERO,
         room: usize::MAX,
         idempotent: true,

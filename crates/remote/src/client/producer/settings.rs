@@ -1,7 +1,7 @@
 //! Settings of a producer, from the properties of Kafka's producer.
 
 use crate::client::properties::ClientProperties;
-use crate::client::settings::Settings as ClientSettings;
+use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
 use ottla_base::config::Properties;
 use ottla_base::record::Codec;
@@ -9,7 +9,7 @@ use ottla_base::record::compress::Compression;
 use std::time::Duration;
 
 /// The settings of a producer.
-pub struct Settings {
+pub struct ProducerSettings {
     pub client: ClientSettings,
     /// -1 means all in-sync replicas.
     pub acks: i16,
@@ -39,9 +39,9 @@ pub struct Settings {
     pub metadata_max_age: Duration,
 }
 
-impl Settings {
+impl ProducerSettings {
     /// Keys that are not set get the defaults of Kafka's producer. An error is one line for the user.
-    pub fn new(bootstrap: &str, given: &Properties) -> Result<Settings, String> {
+    pub fn new(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, String> {
         let wanted = ClientProperties(given);
         let acks = match wanted.choice("acks", &["all", "-1", "0", "1"])? {
             "0" => 0,
@@ -58,7 +58,7 @@ impl Settings {
         if delivery < whole && given.contains_key("delivery.timeout.ms") {
             return Err("delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms".into());
         }
-        Ok(Settings {
+        Ok(ProducerSettings {
             acks,
             compression: compression(&wanted)?,
             batch_size: wanted.size("batch.size", 16_384)?,

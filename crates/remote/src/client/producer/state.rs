@@ -3,8 +3,8 @@
 //! One lock protects all of it. Nothing here does I/O or waits, so the lock is only held briefly.
 
 use crate::client::failure::Failure;
-use crate::client::producer::queue::{Batch, Identity, Limits, Queue};
-use crate::client::producer::settings::Settings;
+use crate::client::producer::queue::{Batch, Identity, Queue, RequestLimits};
+use crate::client::producer::settings::ProducerSettings;
 use crate::client::producer::{Outgoing, partitioner};
 use compact_str::CompactString;
 use ottla_base::config::voters::Address;
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 /// The state that the producer's tasks share.
 #[derive(Default)]
-pub struct State {
+pub struct SendState {
     pub topics: BTreeMap<CompactString, Topic>,
     /// One queue for each partition. Queues are never removed, so their indexes stay valid.
     pub queues: Vec<Queue>,
@@ -50,7 +50,7 @@ pub struct State {
 /// A topic that the producer writes to.
 #[derive(Default)]
 pub struct Topic {
-    /// Indexes in `State::queues`, by partition.
+    /// Indexes in `SendState::queues`, by partition.
     queues: Vec<usize>,
     /// An error from the metadata. The next `send` to this topic returns and clears it.
     pub failure: Option<Failure>,
@@ -70,14 +70,19 @@ pub enum Appended {
     NoRoom,
 }
 
-impl State {
+impl SendState {
     /// Whether the result of every record has been reported.
     pub fn is_empty(&self) -> bool {
         self.buffered == 0
     }
 
     /// Chooses the record's partition and adds it to the open batch there. `size` is its `Outgoing::size`.
-    pub fn append(&mut self, record: &Outgoing<'_>, size: usize, settings: &Settings) -> Result<Appended, Failure> {
+    pub fn append(
+        &mut self,
+        record: &Outgoing<'_>,
+        size: usize,
+        settings: &ProducerSettings,
+    ) -> Result<Appended, Failure> {
         let Some(topic) = self.topics.get_mut(record.topic) else {
             self.topics.insert(record.topic.into(), Topic::default());
             return Ok(Appended::NoTopic);
@@ -127,7 +132,7 @@ impl State {
         }
     }
 
-    fn linger(&self, settings: &Settings) -> Duration {
+    fn linger(&self, settings: &ProducerSettings) -> Duration {
         if self.hurry || self.is_full {
             Duration::ZERO
         } else {
@@ -137,12 +142,12 @@ impl State {
 
     /// Takes the batches for the next request to this broker: at most one for each partition, with its index in
     /// `queues`.
-    pub fn take(&mut self, broker: NodeId, settings: &Settings) -> Vec<(usize, Batch)> {
+    pub fn take(&mut self, broker: NodeId, settings: &ProducerSettings) -> Vec<(usize, Batch)> {
         if settings.idempotent && self.identity.is_none() {
             return Vec::new();
         }
         let now = Instant::now();
-        let mut limits = Limits {
+        let mut limits = RequestLimits {
             linger: self.linger(settings),
             // The first batch may exceed the limit, if it is sent alone.
             room: usize::MAX,
@@ -165,7 +170,7 @@ impl State {
     }
 
     /// When the next batch for this broker is due.
-    pub fn due(&self, broker: NodeId, settings: &Settings) -> Option<Instant> {
+    pub fn due(&self, broker: NodeId, settings: &ProducerSettings) -> Option<Instant> {
         let linger = self.linger(settings);
         let led = self.queues.iter().filter(|queue| queue.leader == Some(broker));
         led.filter_map(|queue| queue.due(linger)).min()

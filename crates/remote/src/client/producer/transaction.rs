@@ -156,7 +156,7 @@ async fn enlist(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::producer::settings::Settings;
+    use crate::client::producer::settings::ProducerSettings;
     use ottla_base::config::Properties;
     use std::time::Duration;
     use tokio::time::timeout;
@@ -164,7 +164,10 @@ mod tests {
     #[tokio::test]
     async fn a_commit_without_records_needs_no_broker() {
         let properties = Properties::from([("transactional.id".to_owned(), "t".to_owned())]);
-        let producer = Producer::start(Settings::new("127.0.0.1:1", &properties).unwrap(), Box::new(|_| {}));
+        let producer = Producer::start(
+            ProducerSettings::new("127.0.0.1:1", &properties).unwrap(),
+            Box::new(|_| {}),
+        );
         assert_eq!(timeout(Duration::from_secs(10), producer.commit()).await, Ok(Ok(())));
     }
 }

@@ -1,7 +1,7 @@
 //! Member epochs, timeouts, and the right to commit offsets.
 
 use crate::group::consumer::commit::Committer;
-use crate::group::consumer::member::{CurrentAssignment, Held};
+use crate::group::consumer::member::{CurrentAssignment, PartitionEpochs};
 use crate::group::consumer::testing::{House, beat, given, join, owning};
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
@@ -101,7 +101,7 @@ fn a_log_may_contain_the_new_owner_of_a_partition_before_its_revocation() {
     let held = house.group.member("a").unwrap().standing.clone();
     house.send(&join("b", &["t"])).unwrap();
     let free = CurrentAssignment {
-        assigned: Held::new(),
+        assigned: PartitionEpochs::new(),
         ..(*held).clone()
     };
     let record =

@@ -23,7 +23,7 @@ const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorize
 /// Converts a configuration to KRaft. Also sets the default of `log.dirs` that Kafka has, and for a single node that of
 /// `listeners`. It is applied to every configuration in an image. Returns a warning if `zookeeper.connect` is dropped
 /// and the broker becomes a cluster of its own.
-pub fn renew(given: &mut Properties) -> Option<String> {
+pub fn convert_to_kraft(given: &mut Properties) -> Option<String> {
     let had_zookeeper = uses_zookeeper(given);
     if had_zookeeper && !opens_for_controllers(given) {
         // This is a KRaft configuration file, started with options for ZooKeeper. The options win, so drop the file's
@@ -135,14 +135,14 @@ mod tests {
             ),
         ] {
             let mut properties: Properties = crate::containers::environment(given);
-            renew(&mut properties);
+            convert_to_kraft(&mut properties);
             assert_eq!(lines(&properties).trim_end().replace('\n', " "), renewed, "{given}");
         }
     }
 
     #[test]
     fn zookeeper_settings_cause_a_warning() {
-        let warns = |given: &str| renew(&mut crate::containers::environment(given)).is_some();
+        let warns = |given: &str| convert_to_kraft(&mut crate::containers::environment(given)).is_some();
         assert!(warns("zookeeper.connect=z:2181"));
         assert!(!warns("zookeeper.connect="));
         assert!(!warns(
