@@ -27,7 +27,7 @@ const FIRST_VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
 
 /// State of a broker as the heartbeat handling sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BrokerState {
+enum BrokerControlState {
     /// The broker is hidden from clients and cannot be elected.
     Fenced,
     /// The broker takes part in the cluster normally.
@@ -221,14 +221,18 @@ impl Controller {
         };
         let registered_at = known.map_or(0, |known| known.registered_at);
         let now = match known {
-            Some(known) if known.shutdown_at.is_some() => BrokerState::ControlledShutdown,
-            _ if broker.fenced => BrokerState::Fenced,
-            _ => BrokerState::Unfenced,
+            Some(known) if known.shutdown_at.is_some() => BrokerControlState::ControlledShutdown,
+            _ if broker.fenced => BrokerControlState::Fenced,
+            _ => BrokerControlState::Unfenced,
         };
         let next = match self.next_state(now, request, registered_at) {
             // Leaders are elected from the replicas in log dirs that are known to be online. If this heartbeat
             // reports a failed log dir, record that failure first and let the next heartbeat unfence the broker.
-            BrokerState::Unfenced if now == BrokerState::Fenced && self.has_new_failures(broker, request) => now,
+            BrokerControlState::Unfenced
+                if now == BrokerControlState::Fenced && self.has_new_failures(broker, request) =>
+            {
+                now
+            }
             next => next,
         };
         let mut records = if now == next {
@@ -249,13 +253,13 @@ impl Controller {
                 offset: request.current_metadata_offset,
             },
         ];
-        if next == BrokerState::ControlledShutdown {
+        if next == BrokerControlState::ControlledShutdown {
             notes.push(Note::ShuttingDown { broker: id });
         }
         let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
-            is_fenced: matches!(next, BrokerState::Fenced | BrokerState::ShutdownNow),
-            should_shut_down: next == BrokerState::ShutdownNow,
+            is_fenced: matches!(next, BrokerControlState::Fenced | BrokerControlState::ShutdownNow),
+            should_shut_down: next == BrokerControlState::ShutdownNow,
             ..Default::default()
         };
         Outcome {
@@ -291,21 +295,28 @@ impl Controller {
 
     /// The state that a broker in state `now` gets with this heartbeat. `registered_at` is the offset that it must have
     /// read before it can be unfenced.
-    fn next_state(&self, now: BrokerState, request: &BrokerHeartbeatRequest, registered_at: i64) -> BrokerState {
+    fn next_state(
+        &self,
+        now: BrokerControlState,
+        request: &BrokerHeartbeatRequest,
+        registered_at: i64,
+    ) -> BrokerControlState {
         let leads = || self.leads_anything(request.broker_id);
         match now {
-            BrokerState::Fenced if request.want_shut_down => BrokerState::ShutdownNow,
-            BrokerState::Fenced if !request.want_fence && request.current_metadata_offset >= registered_at => {
-                BrokerState::Unfenced
+            BrokerControlState::Fenced if request.want_shut_down => BrokerControlState::ShutdownNow,
+            BrokerControlState::Fenced if !request.want_fence && request.current_metadata_offset >= registered_at => {
+                BrokerControlState::Unfenced
             }
-            BrokerState::Fenced => BrokerState::Fenced,
-            BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
-            BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
-            BrokerState::Unfenced if !request.want_shut_down => BrokerState::Unfenced,
-            BrokerState::Unfenced if leads() => BrokerState::ControlledShutdown,
-            BrokerState::Unfenced => BrokerState::ShutdownNow,
-            BrokerState::ControlledShutdown if leads() => BrokerState::ControlledShutdown,
-            BrokerState::ControlledShutdown => {
+            BrokerControlState::Fenced => BrokerControlState::Fenced,
+            BrokerControlState::Unfenced if request.want_fence && request.want_shut_down => {
+                BrokerControlState::ShutdownNow
+            }
+            BrokerControlState::Unfenced if request.want_fence => BrokerControlState::Fenced,
+            BrokerControlState::Unfenced if !request.want_shut_down => BrokerControlState::Unfenced,
+            BrokerControlState::Unfenced if leads() => BrokerControlState::ControlledShutdown,
+            BrokerControlState::Unfenced => BrokerControlState::ShutdownNow,
+            BrokerControlState::ControlledShutdown if leads() => BrokerControlState::ControlledShutdown,
+            BrokerControlState::ControlledShutdown => {
                 // Wait until all active brokers have read the new leaders. Otherwise they would send clients to a
                 // broker that has stopped.
                 let began = self
@@ -313,17 +324,17 @@ impl Controller {
                     .broker(request.broker_id)
                     .and_then(|known| known.shutdown_at);
                 if began.unwrap_or(-1) <= self.heartbeats.lowest_read() {
-                    BrokerState::ShutdownNow
+                    BrokerControlState::ShutdownNow
                 } else {
-                    BrokerState::ControlledShutdown
+                    BrokerControlState::ControlledShutdown
                 }
             }
-            BrokerState::ShutdownNow => BrokerState::ShutdownNow,
+            BrokerControlState::ShutdownNow => BrokerControlState::ShutdownNow,
         }
     }
 
     /// The records that put the broker into this state, with the elections and ISR changes that follow from it.
-    fn enter(&self, broker: &Broker, next: BrokerState) -> Vec<MetadataRecord> {
+    fn enter(&self, broker: &Broker, next: BrokerControlState) -> Vec<MetadataRecord> {
         let (broker_id, broker_epoch) = (broker.id, broker.epoch);
         let change = BrokerRegistrationChangeRecord {
             broker_id,
@@ -331,8 +342,8 @@ impl Controller {
             ..Default::default()
         };
         match next {
-            BrokerState::Fenced | BrokerState::ShutdownNow => self.broker_fenced(broker),
-            BrokerState::Unfenced => {
+            BrokerControlState::Fenced | BrokerControlState::ShutdownNow => self.broker_fenced(broker),
+            BrokerControlState::Unfenced => {
                 // Unfence the broker first, because it may then become the leader of partitions that have none.
                 let mut records = vec![BrokerRegistrationChangeRecord { fenced: -1, ..change }.into()];
                 let comings = BrokerTransition {
@@ -342,7 +353,7 @@ impl Controller {
                 records.extend(self.change_matching(comings, |partition| !partition.has_leader()));
                 records
             }
-            BrokerState::ControlledShutdown => {
+            BrokerControlState::ControlledShutdown => {
                 let mut records = Vec::new();
                 if !broker.in_controlled_shutdown {
                     records.push(
