@@ -5,7 +5,7 @@
 //! because metadata must not be guessed.
 //!
 //! In Kafka's terms this broker is an observer of the quorum (KIP-595): it fetches like a follower, but has no vote.
-//! Each round asks the `Follower` for the next request, sends it, and carries out the `Effect`s that the response has.
+//! Each round asks the `QuorumObserver` for the next request, sends it, and carries out the `Effect`s that the response has.
 
 use crate::quorum::controller_peer::ControllerPeer;
 use crate::quorum::leader::Leader;
@@ -312,7 +312,7 @@ impl Following {
         }
     }
 
-    /// Lets the `Follower` interpret a response, and carries out the effects in their order.
+    /// Lets the `QuorumObserver` interpret a response, and carries out the effects in their order.
     async fn take_in(&mut self, answer: Answer) -> Result<(), StoreError> {
         let effects = self.follower.answered(self.now(), answer, &*self.store);
         let effects = effects.map_err(|fatal| StoreError::new("the metadata log cannot go on", fatal))?;
