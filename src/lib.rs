@@ -10,6 +10,6 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 
 pub mod cli;
-pub mod containers;
+mod containers;
 pub mod local_cluster;
-pub mod tools;
+mod tools;

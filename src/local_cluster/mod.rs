@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 /// Node id of the controller.
 const CONTROLLER: NodeId = 100;
 /// Maximum number of brokers. Their ids start at 1 and must stay below the controller's.
-pub const MOST_BROKERS: u16 = 99;
+pub(crate) const MOST_BROKERS: u16 = 99;
 
 /// Time limit for a clean stop of all brokers, and then of the controller.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -17,7 +17,7 @@ impl Date {
     /// The date of a day counted from 1970. Years are counted from March here, so that the leap day comes last.
     /// An era is 400 years or 146,097 days, after which the calendar repeats. 719,468 is the number of days from March
     /// 1 of the year 0 to January 1, 1970.
-    pub fn of_day(days: i64) -> Date {
+    pub(crate) fn of_day(days: i64) -> Date {
         let shifted = days + 719_468;
         let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
         // Take out the leap days: one every 4 years, none every 100, and one again every 400.

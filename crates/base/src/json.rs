@@ -25,7 +25,7 @@ impl Json {
     }
 
     /// Like `parse`, but also returns `None` if there is text after the value.
-    pub fn parse_whole(text: &str) -> Option<Json> {
+    pub(crate) fn parse_whole(text: &str) -> Option<Json> {
         let mut reader = Reader { rest: text };
         let value = reader.value(0)?;
         reader.peek().is_none().then_some(value)
@@ -53,7 +53,7 @@ impl Json {
     }
 
     /// This and the following functions expect a certain type of value. Their errors are the same as in Kafka's tools.
-    pub fn object(&self) -> Result<&[(String, Json)], String> {
+    pub(crate) fn object(&self) -> Result<&[(String, Json)], String> {
         match self {
             Json::Object(fields) => Ok(fields),
             _ => Err(format!("Expected JSON object, received {self}")),

@@ -12,7 +12,7 @@
 //! retention and compaction. `monitoring` serves metrics, and `format` prepares log dirs.
 //!
 //! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
-#![cfg_attr(feature = "schedules", allow(dead_code))]
+#![cfg_attr(feature = "schedules", allow(dead_code, unused_imports))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
@@ -21,22 +21,22 @@ pub mod api;
 #[cfg(not(feature = "schedules"))]
 pub mod broker;
 #[cfg(not(feature = "schedules"))]
-pub mod chores;
+mod chores;
 pub mod coordinator;
 #[cfg(not(feature = "schedules"))]
-pub mod fetcher;
+mod fetcher;
 #[cfg(not(feature = "schedules"))]
 pub mod format;
 #[cfg(not(feature = "schedules"))]
-pub mod handling;
+mod handling;
 pub mod logging;
 #[cfg(not(feature = "schedules"))]
-pub mod monitoring;
+mod monitoring;
 #[cfg(not(feature = "schedules"))]
-pub mod net;
+mod net;
 pub mod quorum;
 pub mod replication;
 #[cfg(not(feature = "schedules"))]
 pub mod services;
 #[cfg(not(feature = "schedules"))]
-pub mod session;
+mod session;

@@ -147,7 +147,7 @@ fn at_most(values: &Values, name: &str, most: &str) -> Result<(), ConfigError> {
 }
 
 /// Defaults for groups without configs of their own.
-pub fn broker_defaults(values: &Values) -> Properties {
+pub(crate) fn broker_defaults(values: &Values) -> Properties {
     let mut defaults = Properties::new();
     for key in keys::dynamic::GROUP {
         let texts = key

@@ -22,7 +22,7 @@ impl<'a> Words<'a> {
     }
 
     /// Reads a word. Also returns it as written, with quotes and escapes.
-    pub fn read_as_written(&mut self) -> Result<Option<(Word, &'a str)>, String> {
+    pub(crate) fn read_as_written(&mut self) -> Result<Option<(Word, &'a str)>, String> {
         loop {
             let rest = self.0.as_str();
             let Some(letter) = self.0.next() else { return Ok(None) };

@@ -79,7 +79,7 @@ impl Key {
     }
 
     /// Whether the key can be changed at run time.
-    pub fn is_dynamic(&self) -> bool {
+    pub(crate) fn is_dynamic(&self) -> bool {
         matches!(self.origin, Origin::PerBroker | Origin::ClusterWide)
     }
 

@@ -76,7 +76,11 @@ impl fmt::Display for Endpoint {
 }
 
 /// Parses a list of listeners. If `opened` is set, they must not share a port. Advertised listeners may.
-pub fn parse_listeners(entries: &[String], map: &ProtocolMap, opened: bool) -> Result<Vec<Endpoint>, ConfigError> {
+pub(crate) fn parse_listeners(
+    entries: &[String],
+    map: &ProtocolMap,
+    opened: bool,
+) -> Result<Vec<Endpoint>, ConfigError> {
     let parsed: Result<Vec<Endpoint>, String> = entries.iter().map(|entry| parse_listener(entry, map)).collect();
     let checked = parsed.and_then(|endpoints| distinct(&endpoints, entries, opened).map(|()| endpoints));
     checked.map_err(|reason| {
@@ -121,7 +125,7 @@ pub fn mechanism_key(listener: &str, mechanism: &str, name: &str) -> String {
 }
 
 /// Converts a listener name to upper case, because Kafka ignores the case.
-pub fn normalized(name: &str) -> Result<String, String> {
+pub(crate) fn normalized(name: &str) -> Result<String, String> {
     if name.trim().is_empty() {
         Err("The provided listener name is null or empty string".to_owned())
     } else {
@@ -188,7 +192,7 @@ fn is_ipv4(host: Option<&str>) -> Option<bool> {
 }
 
 /// Reads `listener.security.protocol.map`.
-pub fn parse_protocol_map(text: &str) -> Result<ProtocolMap, ConfigError> {
+pub(crate) fn parse_protocol_map(text: &str) -> Result<ProtocolMap, ConfigError> {
     let mut map = ProtocolMap::new();
     for (name, protocol) in pairs("listener.security.protocol.map", text)? {
         let protocol = SecurityProtocol::from_name(&protocol).ok_or_else(|| {

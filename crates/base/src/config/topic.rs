@@ -157,7 +157,7 @@ fn compression(values: &Values) -> Compression {
 
 /// Defaults for topics without configs of their own: the broker's values under the names and in the units of topic
 /// configs.
-pub fn broker_defaults(values: &Values) -> Properties {
+pub(crate) fn broker_defaults(values: &Values) -> Properties {
     let mut defaults = Properties::new();
     for key in keys::topic::TOPIC {
         if let Some(text) = broker_default(key, values) {

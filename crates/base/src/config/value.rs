@@ -52,7 +52,7 @@ impl Value {
     }
 
     /// Any numeric value, for comparisons. Longs above 2^53 lose precision.
-    pub fn as_number(&self) -> Option<f64> {
+    pub(crate) fn as_number(&self) -> Option<f64> {
         match self {
             Value::Int(number) => Some(f64::from(*number)),
             Value::Short(number) => Some(f64::from(*number)),

@@ -12,7 +12,7 @@ pub struct Address {
 }
 
 /// Parses `controller.quorum.voters`.
-pub fn parse_voters(entries: &[String]) -> Result<Vec<(NodeId, Address)>, ConfigError> {
+pub(crate) fn parse_voters(entries: &[String]) -> Result<Vec<(NodeId, Address)>, ConfigError> {
     entries.iter().map(|entry| parse_voter(entry)).collect()
 }
 
@@ -41,7 +41,7 @@ fn parse_voter(entry: &str) -> Result<(NodeId, Address), ConfigError> {
 }
 
 /// Parses an entry of `controller.quorum.bootstrap.servers`.
-pub fn parse_server(entry: &str) -> Result<Address, ConfigError> {
+pub(crate) fn parse_server(entry: &str) -> Result<Address, ConfigError> {
     parse_address(entry).map_err(|part| {
         ConfigError::Invalid(format!(
             "Failed to parse host {part} from {entry} for the configuration controller.quorum.bootstrap.servers. Each \
@@ -77,7 +77,7 @@ pub fn parse_address(text: &str) -> Result<Address, &'static str> {
 }
 
 /// Whether the text contains only characters that are allowed in host names and IP addresses.
-pub fn is_host(text: &str) -> bool {
+pub(crate) fn is_host(text: &str) -> bool {
     text.chars().all(is_host_char)
 }
 

@@ -4,12 +4,12 @@
 //! provider's keys, and `jwt`, which checks a token. For the client's side, begin with `wallet`, which keeps a token
 //! fresh, and `retriever`, which fetches it.
 
-pub mod assertion;
-pub mod issuer;
+pub(crate) mod assertion;
+pub(crate) mod issuer;
 pub mod jwt;
 pub mod retriever;
 pub mod wallet;
-pub mod web;
+pub(crate) mod web;
 
 use std::fs::File;
 use std::io::Read;

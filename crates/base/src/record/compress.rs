@@ -78,7 +78,7 @@ impl Codec {
 }
 
 /// Returns a reader that decompresses `bytes` piece by piece.
-pub fn decompressor(codec: Codec, bytes: &[u8]) -> io::Result<Box<dyn Read + '_>> {
+pub(crate) fn decompressor(codec: Codec, bytes: &[u8]) -> io::Result<Box<dyn Read + '_>> {
     Ok(match codec {
         Codec::None => Box::new(bytes),
         Codec::Gzip => Box::new(flate2::read::MultiGzDecoder::new(bytes)),
@@ -90,7 +90,7 @@ pub fn decompressor(codec: Codec, bytes: &[u8]) -> io::Result<Box<dyn Read + '_>
 
 /// Whether Java clients can read this LZ4 frame. They need independent blocks and no dictionary. Any other frame
 /// would block all Java consumers of the partition.
-pub fn suits_java(lz4_frame: &[u8]) -> bool {
+pub(crate) fn suits_java(lz4_frame: &[u8]) -> bool {
     // Two bits for the version, one for independent blocks, and the last two for a reserved bit and a dictionary.
     const CHECKED: u8 = 0b1110_0011;
     let flags = lz4_frame.get(4).copied().unwrap_or_default();

@@ -14,7 +14,7 @@ pub mod reader;
 pub mod retain;
 pub mod seen;
 pub mod validate;
-pub mod varint;
+pub(crate) mod varint;
 
 pub use batch::{Batch, batches};
 pub use build::{BatchBuilder, BatchSpec};

@@ -98,7 +98,7 @@ pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
 
 /// Like `skim`, for compressed batches. Most records are completely in the decompressed window, where reading them is
 /// faster.
-pub fn skim_stream(stream: &mut Stream<impl BufRead>) -> Option<Skimmed> {
+pub(crate) fn skim_stream(stream: &mut Stream<impl BufRead>) -> Option<Skimmed> {
     let window = stream.window()?;
     let mut rest = window;
     match skim(&mut rest) {

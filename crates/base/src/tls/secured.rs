@@ -130,7 +130,7 @@ impl Secured {
     }
 
     /// Whether these stores may replace the old ones at run time. The reasons for a refusal are the same as in Kafka.
-    pub fn may_follow(&self, old: &Secured) -> Result<(), String> {
+    pub(crate) fn may_follow(&self, old: &Secured) -> Result<(), String> {
         let refuse = |reason: &str| Err(reason.to_owned());
         let (before, now) = match (&old.shown, &self.shown) {
             (None, Some(_)) => {

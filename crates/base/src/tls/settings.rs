@@ -50,7 +50,7 @@ pub struct Store {
 
 impl TlsSettings {
     /// Name of the configuration key that contains the private key.
-    pub fn names_key(&self) -> &'static str {
+    pub(crate) fn names_key(&self) -> &'static str {
         match self.key {
             Some(_) => "ssl.keystore.key",
             None => "ssl.keystore.location",

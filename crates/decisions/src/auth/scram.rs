@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256, Sha512};
 use std::num::NonZeroU32;
 
 /// Minimum number of iterations, as in Kafka. With fewer, a password would be too easy to guess from its stored keys.
-pub const FEWEST_ITERATIONS: i32 = 4096;
+pub(crate) const FEWEST_ITERATIONS: i32 = 4096;
 
 /// Hash function of a SCRAM mechanism. The numbers are those of Kafka's protocol and of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Mechanism {
 
     /// Computes the stored key from a proof. It equals the known one if the client knows the password and has signed
     /// this text.
-    pub fn key_behind(self, proof: &[u8], stored_key: &[u8], text: &[u8]) -> Vec<u8> {
+    pub(crate) fn key_behind(self, proof: &[u8], stored_key: &[u8], text: &[u8]) -> Vec<u8> {
         let signature = self.sign(stored_key, text);
         if proof.len() != signature.len() {
             return Vec::new();

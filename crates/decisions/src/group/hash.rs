@@ -9,7 +9,7 @@ pub fn of_string(text: &str) -> i32 {
 
 /// Sort key for the order in which groups appear in Kafka's hash table. It works for every table size, because the
 /// table uses the upper bits.
-pub fn place_in_table(text: &str) -> u64 {
+pub(crate) fn place_in_table(text: &str) -> u64 {
     // 2^64 divided by the golden ratio, the multiplier of Fibonacci hashing.
     const FIBONACCI: u64 = 0x9e37_79b9_7f4a_7c15;
     (i64::from(of_string(text)) as u64).wrapping_mul(FIBONACCI)

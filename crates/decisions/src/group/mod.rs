@@ -15,7 +15,7 @@ mod groups;
 pub mod hash;
 mod migration;
 mod offsets;
-pub mod records;
+pub(crate) mod records;
 mod size;
 mod sorted;
 #[cfg(test)]

@@ -65,7 +65,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    pub fn from_record(record: &RegisterBrokerRecord) -> Broker {
+    pub(crate) fn from_record(record: &RegisterBrokerRecord) -> Broker {
         let mut directories = record.log_dirs.clone();
         directories.sort();
         let range = |feature: &broker_record::BrokerFeature| VersionRange {
@@ -91,7 +91,7 @@ impl Broker {
     }
 
     /// The record that restores this registration in its current state, for a snapshot.
-    pub fn to_record(&self) -> RegisterBrokerRecord {
+    pub(crate) fn to_record(&self) -> RegisterBrokerRecord {
         let endpoint = |endpoint: &Endpoint| broker_record::BrokerEndpoint {
             name: endpoint.listener.clone(),
             host: endpoint.host.clone(),
@@ -129,7 +129,7 @@ impl Broker {
 
     /// Whether a replica in this log dir is online. A broker that registered before log dirs had ids lists none; all
     /// its log dirs count as online.
-    pub fn has_online(&self, id: Uuid) -> bool {
+    pub(crate) fn has_online(&self, id: Uuid) -> bool {
         match id {
             directory::UNASSIGNED | directory::MIGRATING => true,
             directory::LOST => false,
@@ -138,7 +138,7 @@ impl Broker {
     }
 
     /// Returns `false` only if all online log dirs of the broker are cordoned.
-    pub fn takes_new_replicas(&self) -> bool {
+    pub(crate) fn takes_new_replicas(&self) -> bool {
         match &self.cordoned {
             None => true,
             Some(cordoned) => {
@@ -172,7 +172,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    pub fn from_record(record: &RegisterControllerRecord) -> Controller {
+    pub(crate) fn from_record(record: &RegisterControllerRecord) -> Controller {
         let endpoint = |endpoint: &controller_record::ControllerEndpoint| Endpoint {
             listener: endpoint.name.clone(),
             host: endpoint.host.clone(),
@@ -195,7 +195,7 @@ impl Controller {
         }
     }
 
-    pub fn to_record(&self) -> RegisterControllerRecord {
+    pub(crate) fn to_record(&self) -> RegisterControllerRecord {
         let endpoint = |endpoint: &Endpoint| controller_record::ControllerEndpoint {
             name: endpoint.listener.clone(),
             host: endpoint.host.clone(),
@@ -294,14 +294,14 @@ impl QuotaEntity {
         QuotaEntity(sorted.into_iter().collect())
     }
 
-    pub fn from_record(data: &[EntityData]) -> QuotaEntity {
+    pub(crate) fn from_record(data: &[EntityData]) -> QuotaEntity {
         QuotaEntity::new(
             data.iter()
                 .map(|part| (part.entity_type.clone(), part.entity_name.clone())),
         )
     }
 
-    pub fn to_record(&self) -> Vec<EntityData> {
+    pub(crate) fn to_record(&self) -> Vec<EntityData> {
         let part = |(kind, name): &(CompactString, Option<CompactString>)| EntityData {
             entity_type: kind.clone(),
             entity_name: name.clone(),

@@ -6,7 +6,7 @@
 //! Begin with `image.rs`, then read `replay.rs`. `record.rs` has the format of the records, and `release.rs` says what
 //! each `metadata.version` allows.
 
-pub mod acls;
+pub(crate) mod acls;
 mod changes;
 mod cluster;
 #[cfg(test)]

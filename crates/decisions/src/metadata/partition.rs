@@ -102,7 +102,7 @@ impl Partition {
         self.directory_of(replica) == Some(directory::LOST)
     }
 
-    pub fn from_record(record: &PartitionRecord) -> Partition {
+    pub(crate) fn from_record(record: &PartitionRecord) -> Partition {
         Partition {
             index: record.partition_id,
             leader: record.leader,
@@ -121,7 +121,7 @@ impl Partition {
 
     /// The record that creates the partition in this state. It leaves out the directories if `level` does not have them
     /// yet, and the eligible leader replicas unless `elr` says that they are enabled.
-    pub fn to_record(&self, topic_id: Uuid, level: MetadataVersion, elr: bool) -> PartitionRecord {
+    pub(crate) fn to_record(&self, topic_id: Uuid, level: MetadataVersion, elr: bool) -> PartitionRecord {
         let tagged = |list: &Vec<NodeId>| (elr && !list.is_empty()).then(|| list.clone());
         let directories = level.directory_assignment().then(|| self.directories.clone());
         PartitionRecord {

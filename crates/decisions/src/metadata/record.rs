@@ -169,7 +169,7 @@ metadata_records! {
 
 impl MetadataRecord {
     /// The record version that Kafka writes at this metadata.version: the lowest one that has all fields of this level.
-    pub fn version_at(&self, level: MetadataVersion) -> i16 {
+    pub(crate) fn version_at(&self, level: MetadataVersion) -> i16 {
         match self {
             // Level 8 added the flag for the ZooKeeper migration, 17 the log dirs, and 30 the cordoned log dirs.
             MetadataRecord::RegisterBroker(_) => match level.0 {

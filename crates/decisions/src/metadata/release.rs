@@ -21,7 +21,7 @@ impl MetadataVersion {
     }
 
     /// Before 3.6, shrinking the ISR also raised the leader epoch.
-    pub fn isr_shrink_raises_epoch(self) -> bool {
+    pub(crate) fn isr_shrink_raises_epoch(self) -> bool {
         self.0 < 12
     }
 
@@ -95,7 +95,7 @@ impl MetadataVersion {
 
     /// Whether a downgrade to `older` loses metadata, because a level in between introduced records or fields that
     /// `older` does not have.
-    pub fn loses_metadata_at(self, older: MetadataVersion) -> bool {
+    pub(crate) fn loses_metadata_at(self, older: MetadataVersion) -> bool {
         NEW_RECORDS.iter().any(|level| older.0 < *level && *level <= self.0)
     }
 

@@ -56,7 +56,7 @@ impl Samples {
     }
 
     /// Sum of all stored windows, including expired ones.
-    pub fn noted(&self) -> f64 {
+    pub(crate) fn noted(&self) -> f64 {
         self.used.iter().map(|window| window.sum).sum()
     }
 
@@ -94,7 +94,7 @@ impl Samples {
     }
 
     /// Whether all windows have expired, so that the samples can be dropped.
-    pub fn is_idle(&self, windows: Windows, now: Uptime) -> bool {
+    pub(crate) fn is_idle(&self, windows: Windows, now: Uptime) -> bool {
         let remembered = windows.length_ms.saturating_mul(windows.count as i64);
         self.used.back().is_none_or(|window| now - window.latest >= remembered)
     }

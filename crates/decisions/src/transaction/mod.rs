@@ -15,7 +15,7 @@ mod ending;
 mod expiry;
 mod hanging;
 mod producing;
-pub mod records;
+pub(crate) mod records;
 mod state;
 #[cfg(test)]
 mod testing;

@@ -59,7 +59,7 @@ impl TransactionStatus {
     }
 
     /// Whether the outcome is decided and markers are being sent.
-    pub fn is_prepared(self) -> bool {
+    pub(crate) fn is_prepared(self) -> bool {
         matches!(self, TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort)
     }
 }

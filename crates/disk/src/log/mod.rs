@@ -14,10 +14,10 @@
 
 mod append;
 mod cleaner;
-pub mod dir;
-pub mod dirs;
+pub(crate) mod dir;
+pub(crate) mod dirs;
 mod durable;
-pub mod epochs;
+pub(crate) mod epochs;
 mod extents;
 mod gaps;
 mod history;
@@ -28,12 +28,12 @@ mod loading;
 mod losses;
 mod moving;
 mod open;
-pub mod producers;
+pub(crate) mod producers;
 mod read;
 mod recover;
-pub mod replica;
+pub(crate) mod replica;
 mod retention;
-pub mod settings;
+pub(crate) mod settings;
 mod table;
 mod tail;
 #[cfg(test)]

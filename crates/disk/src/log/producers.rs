@@ -168,10 +168,6 @@ pub struct Producers {
 }
 
 impl Producers {
-    pub fn is_empty(&self) -> bool {
-        self.known.is_empty()
-    }
-
     pub fn get(&self, id: ProducerId) -> Option<&Producer> {
         self.known.get(&id)
     }

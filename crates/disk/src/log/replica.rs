@@ -195,7 +195,12 @@ impl Log {
     }
 
     /// Like `create`, for a replica whose leader has already deleted the records before `start`.
-    pub fn create_at(place: LogLocation, settings: Arc<LogSettings>, start: Offset, now: Timestamp) -> io::Result<Log> {
+    pub(crate) fn create_at(
+        place: LogLocation,
+        settings: Arc<LogSettings>,
+        start: Offset,
+        now: Timestamp,
+    ) -> io::Result<Log> {
         crash_point::reached();
         std::fs::create_dir(&place.folder)?;
         let folder = Arc::new(Folder::new(place.folder.clone()));
@@ -560,7 +565,7 @@ impl Log {
     }
 
     /// Whether the log remembers producers that have ended a transaction in it.
-    pub fn saw_transactions(&self) -> bool {
+    pub(crate) fn saw_transactions(&self) -> bool {
         self.writer().producers.saw_transactions()
     }
 
@@ -598,7 +603,8 @@ impl Log {
         self.writer().producers.ongoing().collect()
     }
 
-    pub fn has_ongoing_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+    #[cfg(test)]
+    pub(crate) fn has_ongoing_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.writer().producers.has_ongoing_transaction(id, epoch)
     }
 
@@ -623,7 +629,7 @@ impl Log {
     }
 
     /// Closes all open files. They are opened again when needed.
-    pub fn close_idle_files(&self) {
+    pub(crate) fn close_idle_files(&self) {
         self.segments().iter().for_each(|segment| segment.close());
     }
 
@@ -687,7 +693,7 @@ impl Log {
 
     /// Whether an I/O error took the log offline. The end of the file is unknown after a failed write, so nothing is
     /// appended until a restart.
-    pub fn is_failed(&self) -> bool {
+    pub(crate) fn is_failed(&self) -> bool {
         self.failure.get().is_some()
     }
 

@@ -11,16 +11,16 @@ use std::io;
 use std::path::Path;
 
 /// Up to where each log is flushed. Recovery after a crash begins there.
-pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
+pub(crate) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+pub(crate) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 /// Log start offsets that DeleteRecords has moved beyond the base offset of the first segment.
-pub const LOG_STARTS: &str = "log-start-offset-checkpoint";
+pub(crate) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 /// Up to where each log is compacted.
-pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
+pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// Not a file of Kafka: the size of each log at a clean shutdown.
-pub const CLOSED_SIZES: &str = ".ottla_closed";
+pub(crate) const CLOSED_SIZES: &str = ".ottla_closed";
 /// Not a file of Kafka: the number of aborted transactions in the indexes of each log at a clean shutdown.
-pub const CLOSED_LISTS: &str = ".ottla_aborted";
+pub(crate) const CLOSED_LISTS: &str = ".ottla_aborted";
 
 /// Enough for millions of partitions. A larger file is damaged.
 const MAX_BYTES: u64 = 1 << 30;

@@ -45,7 +45,7 @@ impl FilePool {
 
     /// Closes half of the files after the system has run out of file descriptors. Returns `false` if none could be
     /// closed.
-    pub fn make_room(&self) -> bool {
+    pub(crate) fn make_room(&self) -> bool {
         let open = self.open_files();
         self.close_oldest(&mut self.queue.lock(), open / 2, None);
         self.open_files() < open
@@ -134,7 +134,7 @@ impl PooledFile {
     }
 
     /// Like `get`, but fails if the file already exists.
-    pub fn create_new(&self, path: impl Fn() -> PathBuf) -> io::Result<Arc<File>> {
+    pub(crate) fn create_new(&self, path: impl Fn() -> PathBuf) -> io::Result<Arc<File>> {
         self.open_with(path, OpenOptions::new().read(true).write(true).create_new(true))
     }
 
@@ -162,7 +162,7 @@ impl PooledFile {
     }
 
     /// Renames or removes the file while the pool cannot open it. Readers that have it open keep it.
-    pub fn while_unopened<T>(&self, act: impl FnOnce() -> T) -> T {
+    pub(crate) fn while_unopened<T>(&self, act: impl FnOnce() -> T) -> T {
         let _handle = self.slot.handle.lock();
         act()
     }

@@ -8,20 +8,20 @@ use std::sync::Arc;
 // Suffixes of the files of a segment. Their names begin with its base offset.
 pub const LOG: &str = ".log";
 pub const INDEX: &str = ".index";
-pub const TIME_INDEX: &str = ".timeindex";
-pub const TXN_INDEX: &str = ".txnindex";
-pub const SNAPSHOT: &str = ".snapshot";
+pub(crate) const TIME_INDEX: &str = ".timeindex";
+pub(crate) const TXN_INDEX: &str = ".txnindex";
+pub(crate) const SNAPSHOT: &str = ".snapshot";
 // Second suffixes: a file that waits for its removal, one that compaction is writing, and one that it has finished.
-pub const DELETED: &str = ".deleted";
-pub const CLEANED: &str = ".cleaned";
-pub const SWAP: &str = ".swap";
-pub const EPOCHS: &str = "leader-epoch-checkpoint";
+pub(crate) const DELETED: &str = ".deleted";
+pub(crate) const CLEANED: &str = ".cleaned";
+pub(crate) const SWAP: &str = ".swap";
+pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub const METADATA: &str = "partition.metadata";
 /// Not a file of Kafka: the first offset from which records of this replica are missing or damaged, until they are
 /// copied again.
-pub const DOUBTFUL: &str = ".ottla_doubtful";
+pub(crate) const DOUBTFUL: &str = ".ottla_doubtful";
 /// An empty file that exists while open transactions must be checked, because their markers may have been lost.
-pub const UNCHECKED: &str = ".ottla_unchecked";
+pub(crate) const UNCHECKED: &str = ".ottla_unchecked";
 /// The log start offset as this broker last set it. It proves that the first leader epoch begins there on purpose.
 pub const START: &str = ".ottla_start";
 
@@ -39,7 +39,7 @@ impl Folder {
     }
 
     /// Notes the new path after the caller has renamed the folder.
-    pub fn moved_to(&self, path: PathBuf) {
+    pub(crate) fn moved_to(&self, path: PathBuf) {
         *self.0.write() = Arc::from(path);
     }
 

@@ -40,7 +40,7 @@ impl OpenFiles {
 
 /// Whether the process or the whole system has too many open files. This is temporary and does not mean that the disk
 /// has failed.
-pub fn is_out_of_files(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     use rustix::io::Errno;
     [Errno::MFILE, Errno::NFILE]
         .into_iter()
@@ -48,7 +48,7 @@ pub fn is_out_of_files(error: &io::Error) -> bool {
 }
 
 /// Whether the error concerns the whole disk and not just one file.
-pub fn is_of_disk(error: &io::Error) -> bool {
+pub(crate) fn is_of_disk(error: &io::Error) -> bool {
     use rustix::io::Errno;
     [Errno::NOSPC, Errno::DQUOT, Errno::ROFS, Errno::IO]
         .into_iter()
@@ -57,7 +57,7 @@ pub fn is_of_disk(error: &io::Error) -> bool {
 }
 
 /// Total and available bytes of the file system that holds this folder.
-pub fn disk_space(path: &Path) -> io::Result<(u64, u64)> {
+pub(crate) fn disk_space(path: &Path) -> io::Result<(u64, u64)> {
     let found = rustix::fs::statvfs(path)?;
     Ok((
         found.f_blocks.saturating_mul(found.f_frsize),
@@ -66,7 +66,7 @@ pub fn disk_space(path: &Path) -> io::Result<(u64, u64)> {
 }
 
 /// Locks a file as Kafka does; `None` if it is already locked by another process or by this one.
-pub fn lock_file(path: &Path) -> io::Result<Option<File>> {
+pub(crate) fn lock_file(path: &Path) -> io::Result<Option<File>> {
     let file = OpenOptions::new()
         .read(true)
         .write(true)

@@ -6,21 +6,21 @@
 //! `time_index`, possibly a `txn_index`, and a `producer_snapshot`. Begin with `segment`.
 
 pub mod checkpoint;
-pub mod cleaned;
-pub mod entry_file;
+pub(crate) mod cleaned;
+pub(crate) mod entry_file;
 pub mod epoch_checkpoint;
 pub mod file_pool;
 pub mod folder;
-pub mod index_builder;
+pub(crate) mod index_builder;
 pub mod limits;
 pub mod meta_properties;
-pub mod offset_index;
+pub(crate) mod offset_index;
 pub mod partition_metadata;
 pub mod positioned;
 pub mod producer_snapshot;
 pub mod replace;
-pub mod scan;
-pub mod segment;
-pub mod spreading;
-pub mod time_index;
-pub mod txn_index;
+pub(crate) mod scan;
+pub(crate) mod segment;
+pub(crate) mod spreading;
+pub(crate) mod time_index;
+pub(crate) mod txn_index;

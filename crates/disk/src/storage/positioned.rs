@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 
 /// Writes `head` and `body` one after the other, with a single system call where possible.
-pub fn write_pair_at(file: &File, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
+pub(crate) fn write_pair_at(file: &File, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
     if portable_io() {
         return write_one_by_one_at(file, head, body, position);
     }
@@ -42,7 +42,7 @@ pub fn read_at_most(file: &File, buffer: &mut [u8], position: u64) -> io::Result
 }
 
 /// Like `read_at_most`. `thread` tells whether other tasks have to move to another thread if the read must wait.
-pub fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+pub(crate) fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
         let (rest, at) = (&mut buffer[filled..], position + filled as u64);
@@ -70,7 +70,7 @@ const PAGE: u64 = 4096;
 /// Whether a page between two positions was never written to disk. After a power failure, such a page holds only zeros
 /// from the end of the last flush on. No batch begins with this many zeros, and other kinds of damage hardly ever zero
 /// the whole rest of a page.
-pub fn lacks_a_page(file: &File, from: u64, to: u64) -> io::Result<bool> {
+pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
     let mut page = vec![0; PAGE as usize];
@@ -93,7 +93,7 @@ pub fn lacks_a_page(file: &File, from: u64, to: u64) -> io::Result<bool> {
 
 /// Tells the operating system that the file will be read from start to end.
 #[cfg(target_os = "linux")]
-pub fn will_read_sequentially(file: &File) {
+pub(crate) fn will_read_sequentially(file: &File) {
     // This is only a hint, so errors are ignored.
     if !portable_io() {
         let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Sequential);
@@ -101,11 +101,11 @@ pub fn will_read_sequentially(file: &File) {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn will_read_sequentially(_file: &File) {}
+pub(crate) fn will_read_sequentially(_file: &File) {}
 
 /// The first position from `position` on that is not in a hole of the file; `None` if only a hole is left.
 #[cfg(target_os = "linux")]
-pub fn next_data(file: &File, position: u64) -> Option<u64> {
+pub(crate) fn next_data(file: &File, position: u64) -> Option<u64> {
     if portable_io() {
         return Some(position);
     }
@@ -118,6 +118,6 @@ pub fn next_data(file: &File, position: u64) -> Option<u64> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn next_data(_file: &File, position: u64) -> Option<u64> {
+pub(crate) fn next_data(_file: &File, position: u64) -> Option<u64> {
     Some(position)
 }

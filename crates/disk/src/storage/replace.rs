@@ -35,7 +35,7 @@ pub fn sync(path: &Path) -> io::Result<()> {
 }
 
 /// Like `sync`, if the caller flushes the folder itself.
-pub fn sync_file(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_file(path: &Path) -> io::Result<()> {
     crash_point::reached();
     match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -44,19 +44,19 @@ pub fn sync_file(path: &Path) -> io::Result<()> {
 }
 
 /// Makes creations, renames and removals in a folder durable.
-pub fn sync_folder(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_folder(path: &Path) -> io::Result<()> {
     crash_point::reached();
     system::sync_all(&File::open(path)?)
 }
 
-pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_os_string();
     name.push(suffix);
     PathBuf::from(name)
 }
 
 /// Removes a file. A missing one is not an error.
-pub fn remove_if_there(path: &Path) -> io::Result<()> {
+pub(crate) fn remove_if_there(path: &Path) -> io::Result<()> {
     crash_point::reached();
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -65,7 +65,7 @@ pub fn remove_if_there(path: &Path) -> io::Result<()> {
 }
 
 /// Renames a file. Returns `false` if it does not exist.
-pub fn rename_if_there(from: &Path, to: &Path) -> io::Result<bool> {
+pub(crate) fn rename_if_there(from: &Path, to: &Path) -> io::Result<bool> {
     crash_point::reached();
     match std::fs::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -74,7 +74,7 @@ pub fn rename_if_there(from: &Path, to: &Path) -> io::Result<bool> {
 }
 
 /// Reads a file of at most `limit` bytes. A larger one is an error, a missing one returns `None`.
-pub fn read_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -11,82 +11,82 @@
 //!
 //! To add an API, write its file and add a line to the table.
 
-pub mod add_offsets_to_txn;
-pub mod add_partitions_to_txn;
-pub mod add_raft_voter;
-pub mod allocate_producer_ids;
-pub mod alter_client_quotas;
-pub mod alter_configs;
-pub mod alter_partition;
-pub mod alter_partition_reassignments;
-pub mod alter_replica_log_dirs;
-pub mod alter_user_scram_credentials;
-pub mod api_versions;
-pub mod assign_replicas_to_dirs;
-pub mod begin_quorum_epoch;
-pub mod broker_heartbeat;
-pub mod broker_registration;
-pub mod consumer_group_describe;
-pub mod consumer_group_heartbeat;
-pub mod controller_registration;
-pub mod create_acls;
-pub mod create_delegation_token;
-pub mod create_partitions;
-pub mod create_topics;
-pub mod delete_acls;
-pub mod delete_groups;
-pub mod delete_records;
-pub mod delete_topics;
-pub mod describe_acls;
-pub mod describe_client_quotas;
-pub mod describe_cluster;
-pub mod describe_configs;
-pub mod describe_delegation_token;
-pub mod describe_groups;
-pub mod describe_log_dirs;
-pub mod describe_producers;
-pub mod describe_quorum;
-pub mod describe_topic_partitions;
-pub mod describe_transactions;
-pub mod describe_user_scram_credentials;
-pub mod elect_leaders;
-pub mod end_quorum_epoch;
-pub mod end_txn;
-pub mod envelope;
-pub mod expire_delegation_token;
-pub mod fetch;
-pub mod fetch_metadata_log;
-pub mod fetch_snapshot;
-pub mod find_coordinator;
-pub mod get_telemetry_subscriptions;
-pub mod heartbeat;
-pub mod incremental_alter_configs;
-pub mod init_producer_id;
-pub mod join_group;
-pub mod leave_group;
-pub mod list_config_resources;
-pub mod list_groups;
-pub mod list_offsets;
-pub mod list_partition_reassignments;
-pub mod list_transactions;
-pub mod metadata;
-pub mod offset_commit;
-pub mod offset_delete;
-pub mod offset_fetch;
-pub mod offset_for_leader_epoch;
-pub mod produce;
-pub mod push_telemetry;
-pub mod remove_raft_voter;
-pub mod renew_delegation_token;
-pub mod sasl_authenticate;
-pub mod sasl_handshake;
-pub mod sync_group;
-pub mod txn_offset_commit;
-pub mod unregister_broker;
-pub mod update_features;
-pub mod update_raft_voter;
-pub mod vote;
-pub mod write_txn_markers;
+pub(crate) mod add_offsets_to_txn;
+pub(crate) mod add_partitions_to_txn;
+pub(crate) mod add_raft_voter;
+pub(crate) mod allocate_producer_ids;
+pub(crate) mod alter_client_quotas;
+pub(crate) mod alter_configs;
+pub(crate) mod alter_partition;
+pub(crate) mod alter_partition_reassignments;
+pub(crate) mod alter_replica_log_dirs;
+pub(crate) mod alter_user_scram_credentials;
+pub(crate) mod api_versions;
+pub(crate) mod assign_replicas_to_dirs;
+pub(crate) mod begin_quorum_epoch;
+pub(crate) mod broker_heartbeat;
+pub(crate) mod broker_registration;
+pub(crate) mod consumer_group_describe;
+pub(crate) mod consumer_group_heartbeat;
+pub(crate) mod controller_registration;
+pub(crate) mod create_acls;
+pub(crate) mod create_delegation_token;
+pub(crate) mod create_partitions;
+pub(crate) mod create_topics;
+pub(crate) mod delete_acls;
+pub(crate) mod delete_groups;
+pub(crate) mod delete_records;
+pub(crate) mod delete_topics;
+pub(crate) mod describe_acls;
+pub(crate) mod describe_client_quotas;
+pub(crate) mod describe_cluster;
+pub(crate) mod describe_configs;
+pub(crate) mod describe_delegation_token;
+pub(crate) mod describe_groups;
+pub(crate) mod describe_log_dirs;
+pub(crate) mod describe_producers;
+pub(crate) mod describe_quorum;
+pub(crate) mod describe_topic_partitions;
+pub(crate) mod describe_transactions;
+pub(crate) mod describe_user_scram_credentials;
+pub(crate) mod elect_leaders;
+pub(crate) mod end_quorum_epoch;
+pub(crate) mod end_txn;
+pub(crate) mod envelope;
+pub(crate) mod expire_delegation_token;
+pub(crate) mod fetch;
+pub(crate) mod fetch_metadata_log;
+pub(crate) mod fetch_snapshot;
+pub(crate) mod find_coordinator;
+pub(crate) mod get_telemetry_subscriptions;
+pub(crate) mod heartbeat;
+pub(crate) mod incremental_alter_configs;
+pub(crate) mod init_producer_id;
+pub(crate) mod join_group;
+pub(crate) mod leave_group;
+pub(crate) mod list_config_resources;
+pub(crate) mod list_groups;
+pub(crate) mod list_offsets;
+pub(crate) mod list_partition_reassignments;
+pub(crate) mod list_transactions;
+pub(crate) mod metadata;
+pub(crate) mod offset_commit;
+pub(crate) mod offset_delete;
+pub(crate) mod offset_fetch;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod produce;
+pub(crate) mod push_telemetry;
+pub(crate) mod remove_raft_voter;
+pub(crate) mod renew_delegation_token;
+pub(crate) mod sasl_authenticate;
+pub(crate) mod sasl_handshake;
+pub(crate) mod sync_group;
+pub(crate) mod txn_offset_commit;
+pub(crate) mod unregister_broker;
+pub(crate) mod update_features;
+pub(crate) mod update_raft_voter;
+pub(crate) mod vote;
+pub(crate) mod write_txn_markers;
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Metadata, Services};
@@ -302,7 +302,7 @@ const UNSTABLE: &[(i16, i16)] = &[(22, 6)];
 
 /// API keys that are served but not listed by ApiVersions: GetTelemetrySubscriptions and PushTelemetry, as in Kafka
 /// without a plugin for client metrics.
-pub const UNADVERTISED: &[i16] = &[71, 72];
+pub(crate) const UNADVERTISED: &[i16] = &[71, 72];
 
 /// Return value of a handler: usually just the response `T`.
 trait IntoOutcome<T> {
@@ -359,12 +359,12 @@ impl<T: Failing> Refusable for Reply<T> {
 }
 
 /// Whether the response may be so large that the request has to wait until clients have read earlier responses.
-pub fn may_answer_much(frame: &[u8]) -> bool {
+pub(crate) fn may_answer_much(frame: &[u8]) -> bool {
     !is_produce(frame) && memory::is_needed(frame)
 }
 
 /// Whether a frame is a Produce request. This reads only the API key, which is its first two bytes.
-pub fn is_produce(frame: &[u8]) -> bool {
+pub(crate) fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ProduceRequest::KEY.to_be_bytes())
 }
 

@@ -155,11 +155,6 @@ impl Lifecycle {
         self.broker_epoch.clone()
     }
 
-    /// The state according to the controller's last response to a heartbeat.
-    pub fn state(&self) -> BrokerState {
-        *self.state.borrow()
-    }
-
     /// Call this when logs and listeners are ready. Waits until the broker is unfenced. Returns `false` if heartbeats
     /// have stopped before.
     pub async fn ready(&self) -> bool {

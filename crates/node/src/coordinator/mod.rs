@@ -7,17 +7,17 @@
 //! Handlers use `groups` and `transactions`. The other files carry transactions across brokers: `enlisting` at their
 //! beginning, and `markers`, `marker_writer` and `hanging` at their end.
 
-pub mod enlisting;
-pub mod groups;
-pub mod hanging;
-pub mod marker_writer;
-pub mod markers;
-pub mod producer_ids;
+pub(crate) mod enlisting;
+pub(crate) mod groups;
+pub(crate) mod hanging;
+pub(crate) mod marker_writer;
+pub(crate) mod markers;
+pub(crate) mod producer_ids;
 mod replaying;
 pub mod runtime;
 mod shard;
 mod topic;
-pub mod transactional;
-pub mod transactions;
+pub(crate) mod transactional;
+pub(crate) mod transactions;
 
 pub use topic::Host;

@@ -60,7 +60,7 @@ pub enum Linger {
 
 impl Linger {
     /// Converts a value of the configs `….append.linger.ms`. A negative one means `WhileBusy`.
-    pub fn of_ms(ms: i32) -> Linger {
+    pub(crate) fn of_ms(ms: i32) -> Linger {
         u64::try_from(ms).map_or(Linger::WhileBusy, |ms| Linger::For(Duration::from_millis(ms)))
     }
 }
@@ -137,7 +137,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Passes a command to all coordinators. A coordinator that is not ready returns an error.
-    pub async fn run_all(
+    pub(crate) async fn run_all(
         self: &Arc<Self>,
         mut command: impl FnMut() -> M::Command,
     ) -> Vec<Result<M::Reply, ErrorCode>> {
@@ -150,7 +150,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Like `run_all`, without waiting for the replies.
-    pub fn tell_all(self: &Arc<Self>, command: impl FnMut() -> M::Command + Send + 'static) {
+    pub(crate) fn tell_all(self: &Arc<Self>, command: impl FnMut() -> M::Command + Send + 'static) {
         let this = self.clone();
         self.runtime.spawn(async move { this.run_all(command).await });
     }
@@ -194,7 +194,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Call this when this broker stops leading the partition.
-    pub fn resigned(&self, partition: PartitionId) {
+    pub(crate) fn resigned(&self, partition: PartitionId) {
         let mut shards = self.shards.write();
         let known = shards.remove(&partition);
         drop(shards);

@@ -25,7 +25,7 @@ pub struct Within {
 
 impl<M: Machine<Record: Written>> Coordinators<M> {
     /// Like `run`, for a command whose records belong to a transaction.
-    pub async fn run_within(
+    pub(crate) async fn run_within(
         self: &Arc<Self>,
         partition: PartitionId,
         within: Within,
@@ -94,7 +94,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 
     /// Writes a transaction marker and tells the coordinator. The caller waits until the returned position is
     /// committed.
-    pub fn end_transaction(
+    pub(crate) fn end_transaction(
         self: &Arc<Self>,
         partition: PartitionId,
         ending: &Ending,

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
+pub(crate) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 const METADATA_LOG: &str = "__cluster_metadata-0";
 /// The name of a snapshot is its end offset and its epoch, which are both 0 here.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
@@ -120,7 +120,7 @@ pub fn format_folders(plan: &Plan, world: &mut World<'_>, say: &mut dyn FnMut(&s
 }
 
 /// Whether this file or folder may come from a formatting that was interrupted before the log dir counted as formatted.
-pub fn is_unfinished(path: &Path) -> bool {
+pub(crate) fn is_unfinished(path: &Path) -> bool {
     let name_of = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = name_of(path).unwrap_or_default();
     let whole = name.strip_suffix(".tmp").unwrap_or(&name);

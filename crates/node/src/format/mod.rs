@@ -5,9 +5,9 @@
 //! itself when it starts. `features`, `voters` and `scram` turn the options of `ottla storage format` into parts of a
 //! plan.
 
-pub mod checkpoint;
-pub mod date;
-pub mod error;
+pub(crate) mod checkpoint;
+pub(crate) mod date;
+pub(crate) mod error;
 pub mod features;
 pub mod folders;
 pub mod plan;

@@ -315,7 +315,7 @@ impl Shared {
     }
 
     /// Wakes the thread that flushes the log. Before that thread is registered, this does nothing.
-    pub fn wake_writer(&self) {
+    pub(crate) fn wake_writer(&self) {
         if let Some(writer) = self.writer.get() {
             writer.wake();
         }
@@ -405,7 +405,7 @@ impl QuorumHandle {
 
     /// The cluster metadata up to the high watermark.
     #[cfg(test)]
-    pub fn committed_image(&self) -> Arc<Image> {
+    pub(crate) fn committed_image(&self) -> Arc<Image> {
         self.0.lock().committed.clone()
     }
 

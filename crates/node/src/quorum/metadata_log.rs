@@ -21,7 +21,7 @@ pub struct MetadataBatch {
 impl MetadataBatch {
     /// Whether the batch contains only no-op records, which an idle controller writes regularly. Control batches do not
     /// count.
-    pub fn is_sign_of_life(&self) -> bool {
+    pub(crate) fn is_sign_of_life(&self) -> bool {
         let says_nothing = |record: &MetadataRecord| matches!(record, MetadataRecord::NoOp(_));
         !self.records.is_empty() && self.records.iter().all(says_nothing)
     }

@@ -218,7 +218,7 @@ impl MetadataStore {
     }
 
     /// Encodes records as they would be in the log, without writing them.
-    pub fn draft(
+    pub(crate) fn draft(
         &self,
         records: Vec<MetadataRecord>,
         level: MetadataVersion,
@@ -235,7 +235,7 @@ impl MetadataStore {
 
     /// Writes the only voter into the log (kraft.version 1), which cannot be undone. Returns the offset of the last
     /// record and the size of the batch.
-    pub fn upgrade_quorum(
+    pub(crate) fn upgrade_quorum(
         &self,
         (directory, endpoints): (Uuid, &[Endpoint]),
         now: Timestamp,
@@ -290,7 +290,7 @@ impl MetadataStore {
     }
 
     /// The directory id of this node in the voter set; zero with kraft.version 0.
-    pub fn voter_directory(&self, at: Offset) -> Uuid {
+    pub(crate) fn voter_directory(&self, at: Offset) -> Uuid {
         self.voters(at).map_or(Uuid::ZERO, |voters| voters.directory)
     }
 
@@ -300,20 +300,25 @@ impl MetadataStore {
         self.voters.get().filter(|voters| voters.since <= at)
     }
 
-    pub fn latest_snapshot(&self) -> Option<SnapshotId> {
+    pub(crate) fn latest_snapshot(&self) -> Option<SnapshotId> {
         self.files.latest_snapshot()
     }
 
-    pub fn earliest_snapshot(&self) -> Option<SnapshotId> {
+    pub(crate) fn earliest_snapshot(&self) -> Option<SnapshotId> {
         self.files.earliest_snapshot()
     }
 
-    pub fn open_snapshot(&self, id: SnapshotId) -> io::Result<Option<File>> {
+    pub(crate) fn open_snapshot(&self, id: SnapshotId) -> io::Result<Option<File>> {
         self.files.open_snapshot(id)
     }
 
     /// Writes a snapshot of a committed image.
-    pub fn take_snapshot(&self, image: &Image, last_contained: Timestamp, now: Timestamp) -> Result<(), StoreError> {
+    pub(crate) fn take_snapshot(
+        &self,
+        image: &Image,
+        last_contained: Timestamp,
+        now: Timestamp,
+    ) -> Result<(), StoreError> {
         let voters = self.voters(image.offset).map(|voters| voters.set.clone());
         let head = SnapshotHead { last_contained, voters };
         self.files.take_snapshot(image, &head, now)

@@ -11,7 +11,7 @@
 //! Both sides implement `metadata_log::MetadataLog`, from which `observer` builds the image that the node works with.
 
 pub mod active_controller;
-pub mod controller_channel;
+pub(crate) mod controller_channel;
 mod controller_peer;
 mod controller_tasks;
 mod deciding;
@@ -29,4 +29,4 @@ pub mod serving;
 mod snapshots;
 mod tail;
 #[cfg(test)]
-pub mod testing;
+pub(crate) mod testing;

@@ -47,12 +47,12 @@ impl Published {
     }
 
     /// The newest image. It may not be published yet, because the listener is still handling its changes.
-    pub fn newest(&self) -> Arc<Image> {
+    pub(crate) fn newest(&self) -> Arc<Image> {
         self.newest.load_full()
     }
 
     /// The last offset that the published image includes.
-    pub fn applied(&self) -> Offset {
+    pub(crate) fn applied(&self) -> Offset {
         *self.applied.borrow()
     }
 
@@ -101,7 +101,7 @@ impl Observer {
 
     /// Applies everything that was committed when this node first heard from the quorum leader. `None` if the log
     /// closes before.
-    pub async fn catch_up(&mut self) -> Option<Arc<Image>> {
+    pub(crate) async fn catch_up(&mut self) -> Option<Arc<Image>> {
         let mut news = self.log.news();
         let mut end = self.log.first_end();
         let target = end.wait_for(Option::is_some).await.ok().and_then(|end| *end)?;
@@ -123,7 +123,7 @@ impl Observer {
 
     /// Follows the log until `over` completes. Returns `false` if the log has closed. The first call of the listener
     /// contains the whole cluster as changes.
-    pub async fn run_until(
+    pub(crate) async fn run_until(
         &mut self,
         listener: Arc<dyn ImageListener>,
         published: &Published,

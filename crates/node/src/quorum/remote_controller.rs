@@ -49,7 +49,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 use tracing::debug;
 
 /// How long a client's request is retried while no controller accepts it.
-pub const FORWARDING_PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const FORWARDING_PATIENCE: Duration = Duration::from_secs(60);
 /// Pause before a client's request is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Requests above this size use their own connection, because the controller needs longer for them.
@@ -191,7 +191,7 @@ impl RemoteController {
 
     /// The versions of an API that both this broker and the controller support. Before the controller's first response,
     /// all of this broker's versions.
-    pub fn common_versions(&self, key: i16, (min, max): (i16, i16)) -> Option<(i16, i16)> {
+    pub(crate) fn common_versions(&self, key: i16, (min, max): (i16, i16)) -> Option<(i16, i16)> {
         let served = self.served.load();
         let Some(served) = served.as_ref() else {
             return Some((min, max));

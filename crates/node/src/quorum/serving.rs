@@ -100,7 +100,7 @@ impl QuorumHandle {
     }
 
     /// Checks that a request names the current leader epoch, and that the quorum still runs.
-    pub fn check_epoch(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    pub(crate) fn check_epoch(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         let known = self.0.store.epoch();
         match epoch.cmp(&known) {
             std::cmp::Ordering::Less => Err(ErrorCode::FencedLeaderEpoch),
@@ -158,7 +158,7 @@ impl QuorumHandle {
 
     /// Waits until all followers have the latest decisions, but not longer than `patience`. After this leader stops, no
     /// other node can send them.
-    pub async fn tell_followers(&self, patience: Duration) {
+    pub(crate) async fn tell_followers(&self, patience: Duration) {
         let told = async {
             loop {
                 let mut asked = pin!(self.0.observed.notified());
@@ -183,7 +183,7 @@ impl QuorumHandle {
     }
 
     /// At most `max_bytes` of a snapshot, beginning at `position`. The part can end anywhere, even within a batch.
-    pub async fn serve_snapshot(
+    pub(crate) async fn serve_snapshot(
         &self,
         (end_offset, epoch): (Offset, LeaderEpoch),
         position: i64,

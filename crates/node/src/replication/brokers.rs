@@ -54,11 +54,11 @@ impl Brokers {
     }
 
     /// The value of `replica.lag.time.max.ms`.
-    pub fn longest_lag_ms(&self) -> i64 {
+    pub(crate) fn longest_lag_ms(&self) -> i64 {
         self.longest_lag_ms.load(Ordering::Relaxed)
     }
 
-    pub fn set_longest_lag(&self, milliseconds: i64) {
+    pub(crate) fn set_longest_lag(&self, milliseconds: i64) {
         self.longest_lag_ms.store(milliseconds, Ordering::Relaxed);
     }
 
@@ -74,13 +74,13 @@ impl Brokers {
     }
 
     /// Notes that a partition has an ISR proposal, and wakes the task that sends it (`chores/isr.rs`).
-    pub fn want_isr(&self, topic_id: Uuid, partition: PartitionId) {
+    pub(crate) fn want_isr(&self, topic_id: Uuid, partition: PartitionId) {
         self.to_alter.lock().insert((topic_id, partition));
         self.isr_wanted.notify_one();
     }
 
     /// Returns the partitions with ISR proposals, and empties the list.
-    pub fn take_to_alter(&self) -> BTreeSet<(Uuid, PartitionId)> {
+    pub(crate) fn take_to_alter(&self) -> BTreeSet<(Uuid, PartitionId)> {
         std::mem::take(&mut self.to_alter.lock())
     }
 }

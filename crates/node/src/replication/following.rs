@@ -132,7 +132,7 @@ impl Partition {
     }
 
     /// The leader has answered, so records that are missing or damaged here can be truncated and copied again.
-    pub fn copy_again(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<Standing, Rejection> {
+    pub(crate) fn copy_again(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<Standing, Rejection> {
         self.change(epoch, now, |_| Ok(()))
     }
 
@@ -142,7 +142,7 @@ impl Partition {
     }
 
     /// Removes all records, because the leader's log begins after the end of this one.
-    pub fn start_over(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
+    pub(crate) fn start_over(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
         self.change(epoch, now, |held| held.log.truncate_fully_and_start_at(offset, now))
     }
 

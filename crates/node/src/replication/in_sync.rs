@@ -68,7 +68,7 @@ impl Partition {
     }
 
     /// Whether the partition has enough in-sync replicas for an append with acks=all.
-    pub fn has_enough_in_sync(&self) -> bool {
+    pub(crate) fn has_enough_in_sync(&self) -> bool {
         self.check_enough_in_sync(&self.held()).is_ok()
     }
 
@@ -128,7 +128,7 @@ impl Partition {
     }
 
     /// Whether the leader's replication throttle applies to this partition.
-    pub fn is_throttled(&self) -> bool {
+    pub(crate) fn is_throttled(&self) -> bool {
         self.brokers.throttles.leader.concerns(self.topic_id, self.index)
     }
 
@@ -164,7 +164,7 @@ impl Partition {
     }
 
     /// Waits until no replica on a live broker has records below `before`. Returns the lowest log start offset.
-    pub async fn deleted_everywhere(&self, before: Offset) -> Result<Offset, ErrorCode> {
+    pub(crate) async fn deleted_everywhere(&self, before: Offset) -> Result<Offset, ErrorCode> {
         loop {
             let waiting = self.waiters.wait();
             let lowest = self.low_watermark()?;
@@ -196,14 +196,14 @@ impl Partition {
 
     /// The follower from which a consumer should fetch (KIP-392), if this broker leads and is not close to the
     /// consumer.
-    pub fn preferred_replica(&self, offset: Offset, is_close: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    pub(crate) fn preferred_replica(&self, offset: Offset, is_close: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let held = self.held();
         let leader = held.leader.as_ref().filter(|_| !is_close(self.brokers.own))?;
         leader.lock().most_caught_up(offset, is_close)
     }
 
     /// Proposes to remove followers from the ISR that were not caught up for longer than `replica.lag.time.max.ms`.
-    pub fn look_after_followers(&self) {
+    pub(crate) fn look_after_followers(&self) {
         // The call fails if the partition has no followers. Then there is nothing to do.
         let _ = self.learn(|held, leader| {
             let isr_wanted = leader.shrink(self.terms(&held.log.settings()), self.brokers.now());
@@ -215,12 +215,12 @@ impl Partition {
     }
 
     /// The ISR change that this leader wants, if there is one.
-    pub fn isr_proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
+    pub(crate) fn isr_proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
         self.held().leader.as_ref()?.lock().proposal(own_broker_epoch)
     }
 
     /// The controller has accepted the proposal.
-    pub fn isr_agreed(&self, asked: &IsrProposal, partition_epoch: i32, isr: Vec<NodeId>) {
+    pub(crate) fn isr_agreed(&self, asked: &IsrProposal, partition_epoch: i32, isr: Vec<NodeId>) {
         // If this broker does not lead the partition any more, the answer does not matter.
         let _ = self.learn(|_, leader| {
             leader.agreed(asked, partition_epoch, isr);
@@ -229,14 +229,14 @@ impl Partition {
     }
 
     /// The controller has refused the proposal. Returns whether to ask again.
-    pub fn isr_refused(&self, asked: &IsrProposal, why: ErrorCode) -> bool {
+    pub(crate) fn isr_refused(&self, asked: &IsrProposal, why: ErrorCode) -> bool {
         let held = self.held();
         let leader = held.leader.as_ref();
         leader.is_some_and(|leader| leader.lock().refused(asked, why))
     }
 
     /// The log end offset, if records below it are not committed yet.
-    pub fn uncommitted_end(&self) -> Option<Uncommitted> {
+    pub(crate) fn uncommitted_end(&self) -> Option<Uncommitted> {
         let held = self.held();
         let end = held.log.end_offset();
         let missing = held.leader.is_some() && held.log.high_watermark() < end;

@@ -143,22 +143,22 @@ impl Leader {
 
     /// The log end offset when this broker became leader. Until the high watermark has reached it, the leader does not
     /// know how much was committed before.
-    pub fn epoch_start(&self) -> Offset {
+    pub(crate) fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
 
     /// Whether this broker is one of the other replicas, in sync or not.
-    pub fn has_follower(&self, id: NodeId) -> bool {
+    pub(crate) fn has_follower(&self, id: NodeId) -> bool {
         self.followers.iter().any(|follower| follower.id == id)
     }
 
     /// Whether the replica is in the confirmed ISR. A pending proposal does not count.
-    pub fn is_in_sync(&self, id: NodeId) -> bool {
+    pub(crate) fn is_in_sync(&self, id: NodeId) -> bool {
         self.isr.contains(&id)
     }
 
     /// Checks `min.insync.replicas` before an append with acks=all.
-    pub fn check_enough_in_sync(&self, terms: Terms) -> Result<(), NotEnough> {
+    pub(crate) fn check_enough_in_sync(&self, terms: Terms) -> Result<(), NotEnough> {
         let needed = self.needed(terms);
         if self.isr.len() < needed {
             Err(NotEnough {
@@ -171,7 +171,7 @@ impl Leader {
     }
 
     /// The same check after the append, because the ISR may have shrunk meanwhile.
-    pub fn still_enough_in_sync(&self, terms: Terms) -> bool {
+    pub(crate) fn still_enough_in_sync(&self, terms: Terms) -> bool {
         let joining = self.proposed.iter().flatten().filter(|id| !self.isr.contains(id));
         self.isr.len() + joining.count() >= self.needed(terms)
     }
@@ -253,7 +253,7 @@ impl Leader {
 
     /// Of the in-sync replicas that have a record at this offset and that `is_wanted` accepts, the one with the most
     /// records.
-    pub fn most_caught_up(&self, offset: Offset, is_wanted: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    pub(crate) fn most_caught_up(&self, offset: Offset, is_wanted: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let has_it = |follower: &&Follower| {
             let holds = follower.log.is_some_and(|(end, start)| (start..=end).contains(&offset));
             holds && self.isr.contains(&follower.id) && is_wanted(follower.id)
@@ -293,7 +293,7 @@ impl Leader {
     }
 
     /// Whether the follower has not fetched yet in this leader epoch.
-    pub fn is_first_of(&self, id: NodeId) -> bool {
+    pub(crate) fn is_first_of(&self, id: NodeId) -> bool {
         self.followers
             .iter()
             .any(|follower| follower.id == id && follower.log.is_none())
@@ -302,7 +302,7 @@ impl Leader {
     /// Proposes to remove a follower that has lost records: it is in the ISR, but its first fetch of the epoch asks for
     /// committed records. So it is not elected before it has copied them again. Only the first fetch proves this,
     /// because a later one may be delayed and show an old offset.
-    pub fn expel(&mut self, fetch: &FollowerFetch, high_watermark: Offset) -> bool {
+    pub(crate) fn expel(&mut self, fetch: &FollowerFetch, high_watermark: Offset) -> bool {
         let has_lost = fetch.offset < high_watermark && self.isr.contains(&fetch.id);
         if !has_lost || self.proposed.is_some() {
             return false;
@@ -313,7 +313,7 @@ impl Leader {
 
     /// Proposes to remove followers from the ISR that were not caught up for too long. They count as in sync until the
     /// controller agrees.
-    pub fn shrink(&mut self, terms: Terms, now: Uptime) -> bool {
+    pub(crate) fn shrink(&mut self, terms: Terms, now: Uptime) -> bool {
         if self.proposed.is_some() {
             return false;
         }
@@ -330,7 +330,7 @@ impl Leader {
     }
 
     /// The current proposal for the controller, if there is one.
-    pub fn proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
+    pub(crate) fn proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
         let with_epoch = |id: &NodeId| {
             let known = self.followers.iter().find(|follower| follower.id == *id);
             (*id, known.map_or(own_broker_epoch, |follower| follower.broker_epoch))
@@ -351,7 +351,7 @@ impl Leader {
     }
 
     /// The controller has accepted a proposal. The response may be outdated.
-    pub fn agreed(&mut self, asked: &IsrProposal, partition_epoch: i32, isr: Vec<NodeId>) {
+    pub(crate) fn agreed(&mut self, asked: &IsrProposal, partition_epoch: i32, isr: Vec<NodeId>) {
         if self.is_answer_to(asked) && partition_epoch >= self.partition_epoch {
             self.partition_epoch = partition_epoch;
             self.isr = isr;

@@ -6,16 +6,16 @@
 
 pub mod brokers;
 pub mod following;
-pub mod hosting;
-pub mod in_sync;
+pub(crate) mod hosting;
+pub(crate) mod in_sync;
 pub mod leader;
 pub mod partition;
-pub mod placements;
-pub mod quota;
-pub mod replicas;
+pub(crate) mod placements;
+pub(crate) mod quota;
+pub(crate) mod replicas;
 pub mod session;
-pub mod settings;
-pub mod throttles;
-pub mod traffic;
-pub mod transactions;
-pub mod waiting;
+pub(crate) mod settings;
+pub(crate) mod throttles;
+pub(crate) mod traffic;
+pub(crate) mod transactions;
+pub(crate) mod waiting;

@@ -151,7 +151,7 @@ impl Partition {
     }
 
     /// Where to wait for more records below the limit `upto`.
-    pub fn waiters(&self, upto: Upto) -> &Waiters {
+    pub(crate) fn waiters(&self, upto: Upto) -> &Waiters {
         match upto {
             Upto::LogEnd => &self.followers_waiting,
             Upto::HighWatermark | Upto::LastStableOffset => &self.waiters,
@@ -159,7 +159,7 @@ impl Partition {
     }
 
     /// Wakes all waiting requests, so that they check again.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         self.waiters.wake();
         self.followers_waiting.wake();
     }
@@ -221,12 +221,12 @@ impl Partition {
     }
 
     /// The log dir of this replica according to the controller.
-    pub fn directory_on_record(&self) -> Option<Uuid> {
+    pub(crate) fn directory_on_record(&self) -> Option<Uuid> {
         self.held().directory
     }
 
     /// Whether the controller has another log dir on record for this replica.
-    pub fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
+    pub(crate) fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
         let nowhere = [directory::UNASSIGNED, directory::MIGRATING, directory::LOST, directory];
         self.held()
             .directory
@@ -243,7 +243,7 @@ impl Partition {
     }
 
     /// Replaces the log if `replace` returns a new one. Appends wait meanwhile. Returns whether the log was replaced.
-    pub fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<Log>>, E>) -> Result<bool, E> {
+    pub(crate) fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<Log>>, E>) -> Result<bool, E> {
         let mut held = self.held.write();
         let log = replace()?;
         let replaced = log.is_some();
@@ -254,7 +254,7 @@ impl Partition {
     }
 
     /// Changes the log's settings. If a copy replaces the log later, it takes them over.
-    pub fn set_settings(&self, settings: Arc<LogSettings>) {
+    pub(crate) fn set_settings(&self, settings: Arc<LogSettings>) {
         self.held().log.set_settings(settings);
     }
 
@@ -281,13 +281,18 @@ impl Partition {
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
     /// `most`. No lock is held meanwhile, so the leader may change.
-    pub fn validate_within(&self, most: u64, records: &Bytes, now: Timestamp) -> Option<Result<Accepted, Rejection>> {
+    pub(crate) fn validate_within(
+        &self,
+        most: u64,
+        records: &Bytes,
+        now: Timestamp,
+    ) -> Option<Result<Accepted, Rejection>> {
         let log = self.held().log.clone();
         log.validate_within(most, records, now)
     }
 
     /// Appends a client's batch that `validate_within` has accepted.
-    pub fn append_validated(
+    pub(crate) fn append_validated(
         &self,
         accepted: Accepted,
         wants_all: bool,
@@ -321,7 +326,12 @@ impl Partition {
 
     /// Appends records of this broker itself, such as transaction markers. Fails if it no longer leads in the epoch
     /// that `how` names.
-    pub fn append_own(&self, records: &Bytes, how: &How, now: Timestamp) -> Result<Option<Uncommitted>, Rejection> {
+    pub(crate) fn append_own(
+        &self,
+        records: &Bytes,
+        how: &How,
+        now: Timestamp,
+    ) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
         if !held.role.leads || held.role.leader_epoch != how.leader_epoch {
             return Err(Rejection::new(
@@ -435,7 +445,7 @@ impl Partition {
     }
 
     /// Checks that this broker is the leader. If the client names a leader epoch, it must match.
-    pub fn check_leadership(&self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
+    pub(crate) fn check_leadership(&self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
         let role = self.check_epoch(named)?;
         role.leads.then_some(role).ok_or(ErrorCode::NotLeaderOrFollower)
     }
@@ -452,7 +462,7 @@ impl Partition {
     }
 
     /// The largest leader epoch up to this one, and its end offset; -1 for both if there is none.
-    pub fn epoch_end(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
+    pub(crate) fn epoch_end(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
         self.log().epoch_end_offset(epoch).unwrap_or((-1, -1))
     }
 
@@ -505,7 +515,7 @@ impl Partition {
     }
 
     /// The record with the largest timestamp.
-    pub fn at_max_time(&self, upto: Upto) -> Result<Option<Position>, ErrorCode> {
+    pub(crate) fn at_max_time(&self, upto: Upto) -> Result<Option<Position>, ErrorCode> {
         self.seen(self.log().max_timestamp_offset()?, upto)
     }
 

@@ -16,7 +16,7 @@ use ottla_schema::fetch_response::PartitionData;
 use std::collections::{BTreeMap, HashMap};
 
 /// The session id of a fetch without a session. In a response it means that the broker has created none.
-pub const NO_SESSION: i32 = 0;
+pub(crate) const NO_SESSION: i32 = 0;
 /// Epoch of a request that starts a new session.
 const FIRST_EPOCH: i32 = 0;
 /// Epoch of a request that ends its session and starts no new one.

@@ -30,7 +30,7 @@ pub struct Ending {
 impl Partition {
     /// Starts a verification before the transaction coordinator is asked whether the transaction may begin in this
     /// partition. Returns the proof that the first batch must present; `None` if the transaction is already open.
-    pub fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, ErrorCode> {
+    pub(crate) fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, ErrorCode> {
         let held = self.held();
         if !held.role.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -40,7 +40,7 @@ impl Partition {
     }
 
     /// Appends the marker, if this broker leads in this epoch. A second marker for the same transaction does no harm.
-    pub fn end_transaction(
+    pub(crate) fn end_transaction(
         &self,
         ending: &Ending,
         epoch: LeaderEpoch,

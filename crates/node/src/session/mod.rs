@@ -3,13 +3,13 @@
 //! Begin with `peer`, which lives as long as the connection, and `context`, which a handler gets with each request.
 //! `access` and `throttle` add methods to that `Context`, for ACLs and for quotas.
 
-pub mod access;
-pub mod authentication;
-pub mod context;
-pub mod logins;
-pub mod memory;
-pub mod outcome;
-pub mod peer;
-pub mod telemetry;
-pub mod throttle;
-pub mod users;
+pub(crate) mod access;
+pub(crate) mod authentication;
+pub(crate) mod context;
+pub(crate) mod logins;
+pub(crate) mod memory;
+pub(crate) mod outcome;
+pub(crate) mod peer;
+pub(crate) mod telemetry;
+pub(crate) mod throttle;
+pub(crate) mod users;

@@ -106,7 +106,7 @@ impl Client {
 
 /// Whether a request to a coordinator may succeed later, possibly on another broker: the coordinator has moved, is
 /// loading or unreachable, or is still ending an earlier transaction.
-pub fn is_retriable(error: ErrorCode) -> bool {
+pub(crate) fn is_retriable(error: ErrorCode) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator,
     };

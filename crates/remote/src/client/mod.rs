@@ -6,7 +6,7 @@
 pub mod consumer;
 pub mod coordinators;
 pub mod failure;
-pub mod link;
+pub(crate) mod link;
 pub mod offsets;
 pub mod partitions;
 pub mod producer;

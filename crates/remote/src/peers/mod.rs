@@ -7,4 +7,4 @@ pub mod broker;
 pub mod connection;
 pub mod entrance;
 pub mod kept;
-pub mod login;
+pub(crate) mod login;

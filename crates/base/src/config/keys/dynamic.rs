@@ -48,26 +48,6 @@ keys! { CLIENT_METRICS:
         "Prefixes of the names of the metrics that are asked for; * means all.";
 }
 
-keys! { CLIENT_QUOTA:
-    "SCRAM-SHA-256" String = null, Any, Medium, Own,
-        "The user's credential for SCRAM-SHA-256.";
-    "SCRAM-SHA-512" String = null, Any, Medium, Own,
-        "The user's credential for SCRAM-SHA-512.";
-    "consumer_byte_rate" Long = "9223372036854775807", Any, Medium, Own,
-        "Bytes per second above which the consumer is slowed down.";
-    "controller_mutation_rate" Double = "2.147483647E9", Any, Medium, Own,
-        "Partitions created and deleted per second above which the client is slowed down.";
-    "producer_byte_rate" Long = "9223372036854775807", Any, Medium, Own,
-        "Bytes per second above which the producer is slowed down.";
-    "request_percentage" Double = "2.147483647E9", Any, Medium, Own,
-        "Share of threads' time, in percent, above which the client is slowed down.";
-}
-
-keys! { IP_QUOTA:
-    "connection_creation_rate" Int = "2147483647", AtLeast(0), Medium, Own,
-        "New connections per second above which the address is slowed down.";
-}
-
 keys! { BROKER_QUOTA:
     "follower.replication.throttled.rate" Long = "9223372036854775807", AtLeast(0), Medium, ClusterWide,
         "Bytes per second that throttled followers of this broker may receive.";

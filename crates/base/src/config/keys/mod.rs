@@ -8,17 +8,17 @@ use crate::config::key::Key;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-pub mod dynamic;
-pub mod general;
+pub(crate) mod dynamic;
+pub(crate) mod general;
 pub mod group;
-pub mod log;
+pub(crate) mod log;
 pub mod net;
-pub mod quorum;
-pub mod remote;
-pub mod replication;
-pub mod security;
+pub(crate) mod quorum;
+pub(crate) mod remote;
+pub(crate) mod replication;
+pub(crate) mod security;
 pub mod topic;
-pub mod txn;
+pub(crate) mod txn;
 
 /// The tables of the keys that `server.properties` may set.
 const BROKER: &[&[Key]] = &[
@@ -47,7 +47,7 @@ pub fn broker(name: &str) -> Option<&'static Key> {
 }
 
 /// Finds a key that can be changed at run time. Some of these keys cannot be set in the properties file.
-pub fn dynamic_broker(name: &str) -> Option<&'static Key> {
+pub(crate) fn dynamic_broker(name: &str) -> Option<&'static Key> {
     broker(name)
         .filter(|key| key.is_dynamic())
         .or_else(|| find(dynamic::BROKER_QUOTA, name))
@@ -75,13 +75,7 @@ mod tests {
     use crate::config::key::{Default, Origin};
 
     fn all() -> Vec<&'static [Key]> {
-        let rest = [
-            topic::TOPIC,
-            dynamic::GROUP,
-            dynamic::CLIENT_METRICS,
-            dynamic::CLIENT_QUOTA,
-            dynamic::IP_QUOTA,
-        ];
+        let rest = [topic::TOPIC, dynamic::GROUP, dynamic::CLIENT_METRICS];
         BROKER
             .iter()
             .copied()

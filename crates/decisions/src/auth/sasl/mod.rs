@@ -6,7 +6,7 @@
 pub mod bearer;
 #[cfg(feature = "gssapi")]
 mod gssapi;
-pub mod plain;
+pub(crate) mod plain;
 pub mod scram;
 
 use crate::auth::scram::Mechanism as Hash;

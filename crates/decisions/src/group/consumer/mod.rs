@@ -13,26 +13,26 @@
 //! one member.
 
 mod apply;
-pub mod assignment_input;
-pub mod assignor;
+pub(crate) mod assignment_input;
+pub(crate) mod assignor;
 mod classic;
-pub mod commit;
+pub(crate) mod commit;
 mod describe;
 mod hash;
 mod heartbeat;
 mod index;
 mod leave;
-pub mod matching;
-pub mod member;
+pub(crate) mod matching;
+pub(crate) mod member;
 mod migration;
 mod range;
 mod reconcile;
 mod regex;
 mod resolve;
 mod settings;
-pub mod target;
+pub(crate) mod target;
 #[cfg(test)]
-pub mod testing;
+pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 mod uniform;
@@ -74,7 +74,7 @@ impl Refusal {
     }
 
     /// The error for a classic group that cannot be converted.
-    pub fn cannot_upgrade(id: &str, why: &str) -> Refusal {
+    pub(crate) fn cannot_upgrade(id: &str, why: &str) -> Refusal {
         let message = format!("Cannot upgrade classic group {id} to consumer group because {why}");
         Refusal::new(ErrorCode::GroupIdNotFound, message)
     }
@@ -252,13 +252,13 @@ impl ConsumerGroup {
 
     /// Whether any member subscribes to the topic, by name or by a pattern that has matched it. The offsets of such a
     /// topic neither expire nor can be deleted.
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.index.topics.contains_key(topic)
     }
 
     /// Topics that members name or that match their patterns.
     #[cfg(test)]
-    pub fn subscribed_topics(&self) -> impl Iterator<Item = &CompactString> {
+    pub(crate) fn subscribed_topics(&self) -> impl Iterator<Item = &CompactString> {
         self.index.topics.keys()
     }
 
@@ -295,7 +295,7 @@ impl ConsumerGroup {
     }
 
     /// The result of a background task could not be written. The next heartbeat may start another one.
-    pub fn give_up_assigning(&mut self) {
+    pub(crate) fn give_up_assigning(&mut self) {
         self.soft.is_assigning = false;
     }
 

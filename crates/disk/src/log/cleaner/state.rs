@@ -89,7 +89,7 @@ impl Log {
     }
 
     /// End offset of the last round of compaction; `None` if there was none.
-    pub fn cleaned_to(&self) -> Option<Offset> {
+    pub(crate) fn cleaned_to(&self) -> Option<Offset> {
         Some(self.cleaning.cleaned_to.load(Ordering::Acquire)).filter(|offset| *offset != NEVER)
     }
 
