@@ -20,7 +20,7 @@ pub enum Missed {
 }
 
 impl Log {
-    /// Looks at batches from the leader of a compacted partition before they are appended.
+    /// Looks at batches from the leader before they are appended.
     pub fn missed_in(&self, records: &[u8], now: Timestamp) -> Missed {
         let expired = now.saturating_sub(self.settings().delete_retention_ms);
         let mut missed = Missed::Nothing;

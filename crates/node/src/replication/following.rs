@@ -96,7 +96,9 @@ impl Partition {
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
     fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let log = &held.log;
-        if fetched.records.is_empty() || !log.settings().batches.compacted || !holds(Rule::CopyCompacted) {
+        let is_compacted = log.settings().batches.compacted;
+        // A replica that was away is checked in any case, because the topic may have been compacted until recently.
+        if fetched.records.is_empty() || (held.is_in_isr && !is_compacted) || !holds(Rule::CopyCompacted) {
             return Ok(false);
         }
         if log.log_start() == log.end_offset() {
@@ -107,7 +109,7 @@ impl Partition {
         let has_missed = match log.missed_in(&fetched.records, now) {
             Missed::Nothing => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
-            Missed::Perhaps => copies == 0,
+            Missed::Perhaps => copies == 0 && is_compacted,
             Missed::Outcome => copies < MOST_COPIES,
         };
         if has_missed && held.is_in_isr {
