@@ -380,8 +380,10 @@ impl Hosting {
         for log in &failed.lost {
             if let Some(partition) = self.replicas.take_offline(log.topic_id(), log.partition()) {
                 partition.wake_all();
-                // If the log was about to move, the controller must learn that it was still in the failed dir.
-                if let Some(directory) = failed.dir.id().filter(|dir| partition.is_expected_elsewhere(*dir)) {
+                // If the log was about to move, the controller must learn that it was still in the failed dir. The new
+                // dir may have been reported even if the metadata does not show it yet.
+                let was_moving = self.dirs.target_of(log.topic(), log.partition()).is_some();
+                if let Some(directory) = failed.dir.id().filter(|_| was_moving) {
                     self.report_dir((partition.topic_id, partition.index), directory);
                 }
             }

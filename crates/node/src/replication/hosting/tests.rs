@@ -189,10 +189,10 @@ async fn a_cancelled_move_is_reported_even_if_the_metadata_does_not_show_the_new
 
 #[tokio::test]
 async fn if_either_log_dir_fails_just_before_a_log_moves_the_controller_learns_where_the_log_is() {
-    for failing in [0, 1] {
+    for (failing, on_record) in [(0, ONE), (0, TWO), (1, TWO)] {
         let folder = Scratch::make().unwrap();
         let broker = about_to_move(&folder).await;
-        after(&broker, TWO, vec![NODE, OTHER]).await;
+        assert_eq!(after(&broker, on_record, vec![NODE, OTHER]).await, [TWO]);
         let dir = broker.hosting.dirs.dirs()[failing].clone();
         let (lost, reason) = (broker.hosting.dirs.fail(&dir), String::new());
         broker.hosting.lose(&FailedDir { dir, reason, lost });
