@@ -3,6 +3,7 @@
 use crate::log::dir::{Dir, FolderName, STRAY};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::extents::Extent;
+use crate::log::inventory::Inventory;
 use crate::log::keeping::stop_key;
 use crate::log::losses;
 use crate::log::open::{OpenHow, OpenReport};
@@ -10,6 +11,7 @@ use crate::log::replica::Log;
 use crate::log::settings::LogSettings;
 use crate::log::table::Broken;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
+use crate::storage::folder::Folder;
 use crate::storage::{checkpoint, folder, limits, partition_metadata};
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -361,12 +363,24 @@ impl LogDirs {
         catalogue: &dyn Catalogue,
         now: Timestamp,
     ) -> io::Result<Opened> {
-        let told = match partition_metadata::read(&path.join(folder::METADATA))? {
+        let read = partition_metadata::read(&path.join(folder::METADATA))?;
+        let told = match read {
             partition_metadata::MetadataContent::TopicId(id) => Some(id),
             partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => None,
         };
         let known = catalogue.topic_id(&found.topic, found.partition, told);
-        let Some(topic_id) = known.filter(|id| told.is_none_or(|told| told == *id)) else {
+        let mut known = known.filter(|id| told.is_none_or(|told| told == *id));
+        let key = (found.topic.clone(), found.partition);
+        // With other replicas, a log without a topic id is copied again. Without them, only its size can tell whether it
+        // belongs to an older topic of the same name.
+        if matches!(read, partition_metadata::MetadataContent::Missing)
+            && !catalogue.is_replicated(&found.topic, found.partition)
+            && let Some(had) = known.and_then(|id| found.extent_at_stop(&key, id))
+            && Inventory::take(&Folder::new(path.to_path_buf()))?.bytes() != had.bytes
+        {
+            known = None;
+        }
+        let Some(topic_id) = known else {
             let unique = Uuid((self.random)());
             let name = FolderName::with_suffix(&found.topic, found.partition, unique, STRAY);
             let target = found.dir.path().join(name);
@@ -374,7 +388,6 @@ impl LogDirs {
             std::fs::rename(path, &target)?;
             return Ok(Opened::Stray(target));
         };
-        let key = (found.topic.clone(), found.partition);
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !found.is_future).unwrap_or(0);
         let how = OpenHow {
             clean: found.dir.last_stop.clean,

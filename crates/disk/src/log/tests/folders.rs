@@ -853,3 +853,23 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
         .get_or_create(("t", 0), TOPIC_ID, Choice::FewestLogs, settings(), NOW);
     assert!(made.is_err(), "it must not begin again at offset 0");
 }
+
+#[test]
+fn a_folder_without_a_topic_id_is_kept_only_if_it_has_the_size_of_the_last_stop() {
+    for is_older_topic in [false, true] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 3);
+        let segment = broker.path("one/t-0/00000000000000000000.log");
+        let older = std::fs::read(&segment).unwrap();
+        broker.fill(0, 1);
+        assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+        std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
+        if is_older_topic {
+            std::fs::write(&segment, older).unwrap();
+        }
+        let (broker, report) = broker.restart(false);
+        assert_eq!(report.strays.len(), usize::from(is_older_topic));
+        assert_eq!(broker.dirs.get("t", 0).is_none(), is_older_topic);
+    }
+}
