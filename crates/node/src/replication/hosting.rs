@@ -340,6 +340,7 @@ impl Hosting {
             return false;
         }
         if self.replicas.follow_metadata(topic.id, partition) {
+            self.correct_dir(topic, partition);
             return false;
         }
         let wanted = partition.directory_of(self.node_id).unwrap_or(directory::UNASSIGNED);
@@ -365,6 +366,22 @@ impl Hosting {
     }
 
     /// Ends a replica that was deleted or reassigned, and deletes its log.
+    /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its copy.
+    /// That happens if a move fails while its report is on the way.
+    fn correct_dir(&self, topic: &Topic, known: &metadata::Partition) {
+        let Some(on_record) = known.directory_of(self.node_id) else {
+            return;
+        };
+        let is_own = self.dirs.dirs().iter().any(|dir| dir.id() == Some(on_record));
+        let hosted = self.dirs.hosted(&topic.name, known.index);
+        if is_own
+            && hosted.is_some_and(|hosted| hosted.dir.id() != Some(on_record))
+            && self.dirs.target_of(&topic.name, known.index) != Some(on_record)
+        {
+            self.withdraw_move(&topic.name, known.index);
+        }
+    }
+
     fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
         if let Some(partition) = self.replicas.remove(topic.id, index) {
             partition.leave();

@@ -201,6 +201,15 @@ async fn if_either_log_dir_fails_just_before_a_log_moves_the_controller_learns_w
 }
 
 #[tokio::test]
+async fn a_report_that_arrives_after_the_target_of_a_move_has_failed_is_corrected() {
+    let folder = Scratch::make().unwrap();
+    let broker = about_to_move(&folder).await;
+    assert_eq!(broker.placed().await, [TWO]);
+    broker.hosting.dirs.fail(&broker.hosting.dirs.dirs()[1].clone());
+    assert_eq!(after(&broker, TWO, vec![NODE, OTHER]).await, [ONE]);
+}
+
+#[tokio::test]
 async fn a_complete_copy_replaces_its_lost_log_but_is_not_elected_before_it_has_caught_up() {
     let folder = Scratch::make().unwrap();
     about_to_move(&folder).await.stop();
