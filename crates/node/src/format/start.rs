@@ -13,8 +13,8 @@ use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
 use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 use tracing::warn;
 
 /// Makes sure that all log dirs of the node are formatted. Returns a line that says what was done, or `None` if nothing
@@ -54,7 +54,11 @@ fn list_of_dirs(config: &BrokerConfig) -> PathBuf {
 /// Stores the paths of all log dirs, so that the next start can tell a new one from a disk that is not mounted.
 fn remember_dirs(config: &BrokerConfig, folders: &[String]) {
     let (file, text) = (list_of_dirs(config), folders.join("\n"));
-    let is_news = fs::read_to_string(&file).map_or(folders.len() > 1, |known| known != text);
+    let is_news = match fs::read_to_string(&file) {
+        Ok(known) => known != text,
+        // Any other error means that the metadata dir has failed, which ends the start with a message of its own.
+        Err(error) => error.kind() == io::ErrorKind::NotFound && folders.len() > 1,
+    };
     if is_news && let Err(error) = replace(&file, text.as_bytes(), true) {
         warn!("{} cannot be written: {error}", file.display());
     }
