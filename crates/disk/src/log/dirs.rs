@@ -145,6 +145,17 @@ impl LogDirs {
         broken.is_some_and(|broken| broken.dir.is_online())
     }
 
+    /// Keeps a partition without a log from being created anew, if a log dir is offline that may hold its records.
+    pub fn await_offline_dir(&self, topic: &str, partition: PartitionId) {
+        let offline = self.dirs.iter().find(|dir| !dir.is_online());
+        let mut table = self.table_mut();
+        if let Some(dir) = offline.filter(|_| table.logs.get(topic, partition).is_none()).cloned() {
+            let reason = format!("its records may be in {}, which is offline", dir.path().display());
+            let key = (topic.to_string(), partition);
+            table.broken.entry(key).or_insert(Broken { dir, reason });
+        }
+    }
+
     /// Every log, without the copies that are being made.
     pub fn all(&self) -> Vec<Hosted> {
         self.table().logs.iter().cloned().collect()

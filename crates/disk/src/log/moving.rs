@@ -11,7 +11,6 @@ use crate::log::dir::{Dir, FUTURE, FolderName};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
-use crate::log::table::Broken;
 use crate::storage::replace;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, Uuid};
@@ -148,20 +147,6 @@ impl LogDirs {
             table.logs.insert(orphan.clone());
         }
         Ok(())
-    }
-
-    /// Keeps the partition of such a copy offline if its log may be in a log dir that is offline. Returns whether it does.
-    pub fn await_original(&self, orphan: &Hosted) -> bool {
-        let Some(dir) = self.dirs.iter().find(|dir| !dir.is_online()).cloned() else {
-            return false;
-        };
-        let reason = format!(
-            "its latest records may be in {}, which is offline",
-            dir.path().display()
-        );
-        let key = (orphan.log.topic().to_string(), orphan.log.partition());
-        self.table_mut().broken.insert(key, Broken { dir, reason });
-        true
     }
 
     /// Renames the folder of a copy to that of its partition. Returns `false` if the copy was given up meanwhile.

@@ -141,6 +141,7 @@ impl Hosting {
         };
         let mut report = self.dirs.load(&known, config.recovery_threads(), now);
         report.doubtful.extend(self.adopt_orphans(image));
+        self.await_offline_dirs(image);
         let gone = self.gone(image);
         report.doubtful.extend(gone);
         // A partition with a single replica has nowhere to copy its records from.
@@ -181,7 +182,7 @@ impl Hosting {
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
             let known = known.filter(|known| known.directory_of(self.node_id) == copy.dir.id());
             // Without other replicas, records that the copy lacks could not be fetched again.
-            known.is_some_and(|known| known.replicas.len() > 1 || !self.dirs.await_original(copy))
+            known.is_some_and(|known| known.replicas.len() > 1 || !self.has_offline_dir())
         });
         for copy in &orphans {
             let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
@@ -199,11 +200,30 @@ impl Hosting {
             .collect()
     }
 
+    /// Keeps partitions with one replica offline whose log was not found while a log dir is offline. They move without
+    /// waiting for the controller, so its record may be outdated, and a new log would use their offsets a second time.
+    fn await_offline_dirs(&self, image: &Image) {
+        if !self.has_offline_dir() {
+            return;
+        }
+        for topic in image.topics() {
+            let only_here = topic
+                .partitions()
+                .iter()
+                .filter(|known| known.replicas == [self.node_id]);
+            only_here.for_each(|known| self.dirs.await_offline_dir(&topic.name, known.index));
+        }
+    }
+
+    fn has_offline_dir(&self) -> bool {
+        self.dirs.dirs().iter().any(|dir| !dir.is_online())
+    }
+
     /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more,
     /// or `directory::LOST`. They begin anew, without records.
     fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
         let dirs = self.dirs.dirs();
-        if dirs.iter().any(|dir| !dir.is_online()) {
+        if self.has_offline_dir() {
             // The replicas may be in a dir that is offline, so they are not created again.
             return Vec::new();
         }

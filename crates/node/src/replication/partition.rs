@@ -54,7 +54,7 @@ pub(super) struct Held {
     pub may_be_elected: bool,
     /// Whether the metadata has this replica in the ISR.
     pub is_in_isr: bool,
-    /// The log dir of this replica according to the controller.
+    /// The log dir of this replica according to the controller; `None` if the partition has no other replica.
     pub directory: Option<Uuid>,
     /// Set only if this broker is the leader and the partition has other replicas.
     pub leader: Option<Mutex<Leader>>,
@@ -190,7 +190,10 @@ impl Partition {
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
         held.is_in_isr = known.isr.contains(&self.brokers.own);
-        held.directory = known.directory_of(self.brokers.own);
+        // Only other replicas could remove their records because of a wrong log dir.
+        held.directory = known
+            .directory_of(self.brokers.own)
+            .filter(|_| known.replicas.len() > 1);
         held.leader = match held.leader.take() {
             _ if !role.leads || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {

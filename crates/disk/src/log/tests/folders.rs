@@ -845,9 +845,8 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
     let (broker, _) = broker.restart(false);
     let orphan = broker.dirs.orphans().pop().unwrap();
     assert_eq!(orphan.log.end_offset(), 20);
-    assert!(!broker.dirs.await_original(&orphan), "no log dir is offline");
     broker.dirs.fail(&broker.dirs.dirs()[0]);
-    assert!(broker.dirs.await_original(&orphan));
+    broker.dirs.await_offline_dir("t", 0);
     let made = broker
         .dirs
         .get_or_create(("t", 0), TOPIC_ID, Choice::FewestLogs, settings(), NOW);

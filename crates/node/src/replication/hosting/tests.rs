@@ -277,3 +277,21 @@ async fn a_lost_log_is_not_recreated_while_it_may_be_in_an_offline_log_dir() {
     assert_eq!(broker.placed().await, []);
     assert!(broker.hosting.dirs.get("t", 0).is_none());
 }
+
+#[tokio::test]
+async fn a_partition_with_one_replica_does_not_begin_anew_while_it_may_have_moved_to_an_offline_dir() {
+    let folder = Scratch::make().unwrap();
+    let dirs = open(&folder, &[("one", ONE), ("two", TWO)]);
+    dirs.fail(&dirs.dirs()[1]);
+    let hosting = Hosting::new(NODE, Arc::new(dirs), Arc::new(ManualClock::at(0)));
+    let config = BrokerConfig::from_properties(&Properties::new()).unwrap();
+    let (image, changes) = cluster_of(&[PartitionRecord {
+        replicas: vec![NODE],
+        leader: NODE,
+        directories: vec![ONE],
+        ..replicated(0, ONE, vec![NODE])
+    }]);
+    hosting.load(&image, &config, 0);
+    hosting.apply(&image, &changes, &LiveConfig::new(config), 0);
+    assert!(hosting.replicas.get(TOPIC, 0).is_none());
+}
