@@ -22,7 +22,7 @@ use ottla_base::kerberos::exchange::default_realm;
 use ottla_base::kerberos::rules::Rules;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
-use ottla_base::types::Timestamp;
+use ottla_base::types::{Timestamp, Uuid};
 use ottla_decisions::auth::jaas::Login;
 use ottla_decisions::auth::sasl::{Mechanism, Proven, Token, Users, missing, same};
 use ottla_decisions::auth::tokens::{Secret, is_expired, parts};
@@ -247,8 +247,12 @@ impl Users for UserDirectory {
 /// The user name selects a real user, whose iteration count and kind of salt are copied. So each combination is as
 /// common among unknown names as among real users. All brokers select the same user at any time. If a user is added or
 /// removed, only the few names that select this user change.
-fn made_up(users: &[(&str, &ScramCredential)], name: &str, hash: scram::Mechanism) -> Option<ScramCredential> {
-    let secret = &users.first()?.1.server_key;
+fn made_up(
+    users: &[(&str, &ScramCredential)],
+    secret: &[u8],
+    name: &str,
+    hash: scram::Mechanism,
+) -> Option<ScramCredential> {
     let draw = |what: &str| hash.sign(secret, format!("{what} of {name}").as_bytes());
     let number = |bytes: &[u8]| bytes.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
     let choice = number(&draw("model"));
@@ -259,7 +263,9 @@ fn made_up(users: &[(&str, &ScramCredential)], name: &str, hash: scram::Mechanis
     // Kafka's tools create salts from these characters.
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     let is_text = model.salt.iter().all(|byte| DIGITS.contains(byte));
-    let salt = draw("salt").into_iter().cycle().take(model.salt.len());
+    let salt = (0..)
+        .flat_map(|part| draw(&format!("salt {part}")))
+        .take(model.salt.len());
     let salt = salt.map(|byte| {
         if is_text {
             DIGITS[usize::from(byte) % DIGITS.len()]
@@ -280,7 +286,16 @@ impl UserDirectory {
         let all = self.image.scram_credentials();
         let all = all.filter(|((_, of), _)| *of == hash as i8);
         let users: Vec<_> = all.map(|((name, _), credential)| (name.as_str(), credential)).collect();
-        made_up(&users, user, hash)
+        made_up(&users, &self.cluster_secret()?.0, user, hash)
+    }
+
+    /// A random value that all nodes know and clients do not: the id of a log dir, or of a process. It must not derive
+    /// from a password, because a client could then test guesses against made-up salts without trying to log in.
+    fn cluster_secret(&self) -> Option<Uuid> {
+        let Some(broker) = self.image.brokers().next() else {
+            return self.image.controllers().next().map(|controller| controller.incarnation);
+        };
+        Some(broker.directories.first().copied().unwrap_or(broker.incarnation))
     }
 }
 
@@ -307,7 +322,7 @@ mod tests {
         let asked = |users: &[ScramCredential]| -> Vec<_> {
             let users: Vec<_> = users.iter().map(|user| ("user", user)).collect();
             let names = (0..1_000).map(|number| format!("user{number}"));
-            let asked = names.map(|name| made_up(&users, &name, scram::Mechanism::Sha256).unwrap());
+            let asked = names.map(|name| made_up(&users, b"secret", &name, scram::Mechanism::Sha256).unwrap());
             asked
                 .map(|credential| (credential.iterations, credential.salt))
                 .collect()
@@ -319,5 +334,9 @@ mod tests {
         users.push(user(40, 8192));
         let changed = before.iter().zip(asked(&users)).filter(|(before, now)| *before != now);
         assert!(changed.count() < 50);
+        // The first user gets another password.
+        users[0] = user(41, 4096);
+        let changed = before.iter().zip(asked(&users)).filter(|(before, now)| *before != now);
+        assert!(changed.count() < 100);
     }
 }
