@@ -7,7 +7,7 @@
 
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::locks::Mutex;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -51,8 +51,8 @@ pub struct Logins {
     by_listener: Mutex<BTreeMap<Arc<str>, Counts>>,
     /// The time until which logins from an address are delayed.
     delayed: Mutex<HashMap<IpAddr, Uptime>>,
-    /// Hashes of pairs of an address and a user who has logged in from there.
-    proven: Mutex<HashSet<u64>>,
+    /// Hashes of pairs of an address and a user who has logged in from there, with the time of the first response.
+    proven: Mutex<HashMap<u64, Uptime>>,
     hashes: RandomState,
 }
 
@@ -90,16 +90,15 @@ impl Logins {
     /// Remembers a successful login from this address. Returns how long to delay the response.
     pub fn correct(&self, address: IpAddr, user: &str, now: Uptime) -> Duration {
         let address = neighbourhood(address);
+        let delayed_until = self.delayed.lock().get(&address).copied().unwrap_or(now);
         let mut proven = self.proven.lock();
         // Forgetting is safe: it only means that the next login of each user may be delayed once more.
         if proven.len() >= MOST_PROVEN {
             proven.clear();
         }
-        let is_new = proven.insert(self.hashes.hash_one((address, user)));
-        drop(proven);
-        let delayed = self.delayed.lock();
-        let until = delayed.get(&address).filter(|_| is_new);
-        until.map_or(Duration::ZERO, |until| now.until(*until))
+        // A second login must wait as long as the first one. Otherwise it would tell a guesser the result early.
+        let key = self.hashes.hash_one((address, user));
+        now.until(*proven.entry(key).or_insert(delayed_until))
     }
 }
 
@@ -145,7 +144,11 @@ mod tests {
         logins.correct(address, "known", now);
         logins.wrong(address, PENALTY_MS, now);
         assert_eq!(logins.correct(address, "known", now), Duration::ZERO);
-        assert_eq!(logins.correct(address, "new", now), Duration::from_millis(100));
+        for _ in 0..2 {
+            assert_eq!(logins.correct(address, "new", now), Duration::from_millis(100));
+        }
+        logins.wrong(address, PENALTY_MS, now + PENALTY_MS);
+        assert_eq!(logins.correct(address, "new", now + PENALTY_MS), Duration::ZERO);
     }
 
     #[test]
