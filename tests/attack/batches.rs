@@ -16,6 +16,7 @@ use ottla_schema::fetch_request::FetchRequest;
 use ottla_schema::fetch_response::FetchResponse;
 use ottla_schema::list_offsets_request::ListOffsetsRequest;
 use ottla_schema::list_offsets_response::ListOffsetsResponse;
+use ottla_schema::produce_response::ProduceResponse;
 use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
 use ottla_schema::{
@@ -57,6 +58,33 @@ fn searching_a_highly_compressed_batch_takes_no_memory_and_delays_no_client() {
     assert!(waited < stranger::TOO_LONG, "{waited:?}");
     let grown = broker.memory().zip(before).map(|(now, before)| now.peak - before.now);
     assert!(grown.is_none_or(|grown| grown < UNPACKED), "{grown:?}");
+}
+
+#[test]
+fn all_batches_of_a_request_that_takes_too_long_for_one_turn_are_appended() {
+    let folder = TestFolder::make();
+    let broker = Start::on(&folder.join("data")).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let mut records = BatchBuilder::new(BatchSpec::default());
+    records.push(FIRST_TIMESTAMP, None, Some(&vec![0; 3_000_000]), &[]);
+    let mut request = produce_request(-1, "t", 0, records.finish(Compression::of(Codec::Zstd)));
+    let batches = &mut request.topic_data[0].partition_data;
+    *batches = vec![batches[0].clone(); 500];
+    let (waited, ()) = stranger::beside(broker.address(), || {
+        std::thread::scope(|scope| {
+            let send = || {
+                let mut client = Client::connect(broker.address()).unwrap();
+                let answer: ProduceResponse = client.call(9, &request).unwrap();
+                let answers = &answer.responses[0].partition_responses;
+                assert!(answers.iter().all(|answer| answer.error_code == 0));
+            };
+            (0..4).for_each(|_| drop(scope.spawn(send)));
+        });
+    });
+    assert!(waited < stranger::TOO_LONG, "{waited:?}");
+    assert_eq!(client.offset_for("t", 0, -1).unwrap(), (0, 2_000));
 }
 
 /// More clients than the broker has threads for slow work.

@@ -50,6 +50,9 @@ const ALL: i16 = -1;
 
 /// Only clients with this client id may write to internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
+/// After this time, the remaining batches of a request are validated on other threads. Each batch may be quick, but
+/// thousands of highly compressed ones would keep other clients waiting.
+const LONGEST_TURN_MS: Timestamp = 50;
 
 pub async fn handle(
     cx: &Context,
@@ -82,6 +85,7 @@ pub async fn handle(
         acks: request.acks,
         transactional,
         proofs,
+        began: None,
         to_append: Vec::new(),
         to_flush: Vec::new(),
         to_commit: Vec::new(),
@@ -323,6 +327,8 @@ struct Appender<'a> {
     acks: i16,
     transactional: Transactional,
     proofs: Proofs,
+    /// When the first batch was appended.
+    began: Option<Timestamp>,
     /// Batches whose validation takes long. They are appended after all others.
     to_append: Vec<ToAppend>,
     to_flush: Vec<ToFlush>,
@@ -391,7 +397,12 @@ impl Appender<'_> {
         let partition = self.partitions.replicas.find(self.image, id, data.index)?;
         let proof = self.proofs.at(place, self.cx.prefix.version)?;
         let now = self.partitions.clock.now();
-        match partition.append(records, self.acks == ALL, proof, now) {
+        let attempt = if now - *self.began.get_or_insert(now) > LONGEST_TURN_MS {
+            Ok(Attempt::TakesLong)
+        } else {
+            partition.append(records, self.acks == ALL, proof, now)
+        };
+        match attempt {
             Ok(Attempt::Done(appended)) => self.note(&partition, records.len(), place, Ok(appended)),
             Err(rejection) => self.note(&partition, records.len(), place, Err(rejection)),
             Ok(Attempt::TakesLong) => {
