@@ -1,12 +1,12 @@
-# One image that takes the place of apache/kafka, confluentinc/cp-kafka, bitnami/kafka and others: docs/container.md
+# One image that replaces apache/kafka, confluentinc/cp-kafka, bitnami/kafka and others: docs/container.md
 #
-#   docker build -t ottla .                      starts as apache/kafka does; --target confluent, bitnami and redpanda as those
+#   docker build -t ottla .                      starts like apache/kafka; use --target confluent, bitnami or redpanda for the others
 
 FROM rust:1-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends bash-static busybox-static ca-certificates
 WORKDIR /source
 COPY . .
-# With the C library inside: the image has none.
+# Links statically, because the image has no C library.
 RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --profile dist --locked --target "$(rustc --print host-tuple)" \
     && image/lay-out /image target/*/dist/ottla
 
@@ -18,7 +18,7 @@ USER 1000
 EXPOSE 9092
 
 FROM common AS confluent
-# For scripts of others that name their files by it.
+# Scripts that were written for Confluent's image use this variable in file names.
 ENV COMPONENT=kafka
 VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data"]
 CMD ["/etc/confluent/docker/run"]

@@ -21,7 +21,7 @@
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-runtime</artifactId><version>${kafka}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-internal-api</artifactId><version>${kafka}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-util</artifactId><version>${kafka}</version></dependency>
-    <!-- A class that tests with logins construct, whether they start it or not, needs them. -->
+    <!-- Needed by a class that all tests with logins construct, even if they never start it. -->
     <dependency><groupId>org.apache.directory.server</groupId><artifactId>apacheds-core-api</artifactId><version>${apacheds}</version></dependency>
     <dependency><groupId>org.apache.directory.server</groupId><artifactId>apacheds-interceptor-kerberos</artifactId><version>${apacheds}</version></dependency>
     <dependency><groupId>org.apache.directory.server</groupId><artifactId>apacheds-protocol-shared</artifactId><version>${apacheds}</version></dependency>

@@ -1,5 +1,5 @@
-/* Faults of the machine below one process: a wall clock that jumps, a disk that is slow or fails. Loaded before the C library;
- * what is to happen stands in a small file, shared with the test, that OTTLA_FAULTS names. */
+/* Injects faults into one process with LD_PRELOAD: a wall clock that jumps, or a disk that is slow or fails.
+ * The test controls it through a small shared file, whose path is in OTTLA_FAULTS. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -15,12 +15,12 @@
 
 struct faults {
     int64_t clock_ms;      /* added to the wall clock */
-    int64_t sync_errno;    /* with which fsync and fdatasync fail */
-    int64_t sync_delay_ms; /* how long they take */
-    int64_t read_delay_ms; /* how long a read at a position takes */
-    int64_t syncs;         /* counted by this side: how many began */
+    int64_t sync_errno;    /* error of fsync and fdatasync */
+    int64_t sync_delay_ms; /* delay of fsync and fdatasync */
+    int64_t read_delay_ms; /* delay of reads at a position */
+    int64_t syncs;         /* number of syncs begun; written by this library */
     int64_t reads;
-    char path[216]; /* only files whose path holds this */
+    char path[216]; /* only files whose path contains this are affected */
 };
 
 static volatile struct faults *faults;
