@@ -163,8 +163,10 @@ impl Work<'_> {
         let map = self.map_keys(cleanable, dirt)?;
         let end = map.latest() + 1;
         // The latest records must be on disk before older ones of the same keys are removed. Otherwise a power failure
-        // could destroy both.
-        self.log.flush_for_good(end, self.now)?;
+        // could destroy both. The same holds for the markers of their transactions, which may be anywhere behind them.
+        let has_markers = self.log.saw_transactions();
+        let needed = if has_markers { self.log.end_offset() } else { end };
+        self.log.flush_for_good(needed, self.now)?;
         self.report.first_dirty = dirt.first_dirty;
         self.report.end = end;
         self.report.keys = map.len();

@@ -341,6 +341,19 @@ fn compaction_removes_aborted_records_at_once_and_their_marker_later() {
 }
 
 #[test]
+fn a_commit_marker_is_flushed_before_its_records_replace_older_ones() {
+    let world = compacted();
+    world.put("key", Some("old"));
+    world.append(&record(spec(7, 0, true), "key", Some("new"))).unwrap();
+    world.log.roll(world.now).unwrap();
+    let commit = world.log.append(&marker(7, 0, true), &How::coordinator(0), world.now);
+    commit.unwrap();
+    world.log.advance_high_watermark(world.log.end_offset());
+    world.clean();
+    assert_eq!(world.log.recovery_point(), world.log.end_offset());
+}
+
+#[test]
 fn records_above_the_last_stable_offset_or_too_recent_are_not_compacted() {
     let mut world = compacted();
     for _ in 0..5 {
