@@ -46,8 +46,14 @@ impl Dirty {
 impl LogDirs {
     /// Selects the log with the highest dirty ratio, if any log is dirty enough.
     pub fn grab_dirtiest(&self, now: Timestamp) -> Option<Dirty> {
+        let logs = self.all();
+        // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
+        // another power failure would then leave the transactions open for good.
+        if logs.iter().any(|hosted| hosted.log.holds_transactions()) {
+            return None;
+        }
         let mut dirtiest: Option<(f64, Dirty)> = None;
-        for hosted in self.all() {
+        for hosted in logs {
             let Some((ratio, dirty)) = grab(&hosted, now) else {
                 continue;
             };

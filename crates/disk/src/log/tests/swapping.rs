@@ -182,6 +182,16 @@ fn the_dirtiest_log_is_compacted_first_and_never_twice_at_the_same_time() {
 }
 
 #[test]
+fn nothing_is_compacted_while_lost_markers_may_still_have_to_be_written() {
+    let broker = tables();
+    let unchecked = broker.dirs.get("t", 0).unwrap();
+    unchecked.hold_transactions(true);
+    assert!(clean_all(&broker).is_empty());
+    unchecked.hold_transactions(false);
+    assert_eq!(clean_all(&broker).len(), 2);
+}
+
+#[test]
 fn a_log_that_cannot_be_cleaned_does_not_hold_up_the_others() {
     let broker = tables();
     let path = broker.path("one/t-0/00000000000000000000.log");
