@@ -246,6 +246,15 @@ impl Hosting {
         self.dirs.get(topic, index).is_some() || self.dirs.is_broken(topic, index)
     }
 
+    /// Whether this broker has a replica of the partition, and no record was ever written to it.
+    fn never_had_records(&self, topic: &Topic, known: &metadata::Partition) -> bool {
+        let is_unused = match self.dirs.get(&topic.name, known.index) {
+            Some(log) => log.end_offset() == 0,
+            None => !self.is_there(&topic.name, known.index) && !self.has_offline_dir(),
+        };
+        is_unused && known.replicas.contains(&self.node_id)
+    }
+
     /// Checks for each replica that lacks records whether it may be elected again.
     pub fn follow_losses(&self, image: &Image) {
         for (topic_id, index) in self.placements.lacking() {
@@ -261,7 +270,10 @@ impl Hosting {
     fn follow_loss(&self, image: &Image, topic: &Topic, known: &metadata::Partition) {
         let replica = (topic.id, known.index);
         if !self.placements.lacks(&replica) {
-            return;
+            if !(self.placements.may_be_waited_for(known) && self.never_had_records(topic, known)) {
+                return;
+            }
+            self.placements.lack([replica]);
         }
         let is_registered = |broker| image.broker(broker).is_some();
         let hosted = self.dirs.hosted(&topic.name, known.index);

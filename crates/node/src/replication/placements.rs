@@ -8,7 +8,7 @@
 
 use ottla_base::locks::Mutex;
 use ottla_base::types::{NodeId, PartitionId, Uuid};
-use ottla_decisions::metadata::{Partition, directory};
+use ottla_decisions::metadata::{NO_LEADER, Partition, directory};
 use std::collections::BTreeMap;
 
 type Replica = (Uuid, PartitionId);
@@ -86,6 +86,13 @@ impl Placements {
         self.state.lock().lacking.keys().copied().collect()
     }
 
+    /// Whether the partition may be without a leader only because an empty replica takes this one for better, although
+    /// this one cannot be elected. If this one is empty too, it is reported as lost, and the other one leads.
+    pub fn may_be_waited_for(&self, known: &Partition) -> bool {
+        let is_candidate = known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id);
+        known.leader == NO_LEADER && !is_candidate && known.rivals(self.node_id).any(|rival| known.is_lost(rival))
+    }
+
     /// Applies the metadata of a replica. Returns `true` if it lacked records and is complete now.
     pub fn follow(
         &self,
@@ -117,7 +124,9 @@ impl Placements {
         let may_be_elected = known.may_be_elected(self.node_id);
         let told = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;
-        let must_be_kept_out = may_be_elected || (is_worst && is_last_leader && told != Some(directory::LOST));
+        let is_waited_for = own.is_none_or(|log| log.is_empty) && self.may_be_waited_for(known);
+        let is_news = told != Some(directory::LOST);
+        let must_be_kept_out = may_be_elected || (is_news && (is_waited_for || (is_worst && is_last_leader)));
         loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);
@@ -177,7 +186,6 @@ impl Placements {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_decisions::metadata::NO_LEADER;
 
     const OWN: NodeId = 1;
     const OTHER: NodeId = 2;

@@ -128,6 +128,23 @@ async fn after(broker: &Broker, directory: Uuid, isr: Vec<NodeId>) -> Vec<Uuid> 
 }
 
 #[tokio::test]
+async fn an_unused_replica_does_not_keep_an_empty_last_leader_waiting() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
+    broker.placed().await;
+    let live = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
+    let (image, changes) = cluster_of(&[PartitionRecord {
+        leader: metadata::NO_LEADER,
+        directories: vec![ONE, directory::LOST],
+        last_known_elr: Some(vec![OTHER]),
+        ..replicated(0, ONE, Vec::new())
+    }]);
+    broker.hosting.apply(&image, &changes, &live, 0);
+    assert_eq!(broker.placed().await, [directory::LOST]);
+    assert_eq!(after(&broker, directory::LOST, vec![OTHER, NODE]).await, [ONE]);
+}
+
+#[tokio::test]
 async fn a_log_moves_only_once_the_controller_knows_its_new_dir() {
     let folder = Scratch::make().unwrap();
     let broker = Broker::start(&folder, &[("one", ONE), ("two", TWO)], ONE);
