@@ -173,11 +173,12 @@ impl Recreator {
             id: Some(life.id),
             index: 0,
         };
-        let began = Instant::now();
         let mut all = read_from(&mut self.client, &source, 0, &self.history)
             .await
             .unwrap_or_default();
-        // A new leader learns the high watermark only from its followers' fetches.
+        // A new leader learns the high watermark only from its followers' fetches. The first read may have waited
+        // for the end of an outage, so the time is counted from here.
+        let began = Instant::now();
         while !life.is_in(&all) && began.elapsed() < PATIENCE {
             sleep(Duration::from_millis(500)).await;
             all = read_from(&mut self.client, &source, 0, &self.history)
