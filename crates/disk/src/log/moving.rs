@@ -124,7 +124,11 @@ impl LogDirs {
             // The log may have been truncated just before the stop, and the copy not yet. Equal epochs at the same
             // offset prove that everything before it is equal, too.
             let last = copy.log.end_offset() - 1;
-            if last >= log.log.end_offset() || copy.log.epoch_at(last) != log.log.epoch_at(last) {
+            let differs = last >= log.log.end_offset() || copy.log.epoch_at(last) != log.log.epoch_at(last);
+            // If the copy's log dir was offline for a while, compaction may have removed tombstones and markers that
+            // the copy still needs.
+            let was_compacted = log.log.settings().batches.compacted || log.log.cleaned_to().is_some();
+            if differs || was_compacted {
                 log.log.note_cut(copy.log.log_start());
             }
         }

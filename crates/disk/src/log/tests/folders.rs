@@ -327,6 +327,21 @@ fn if_a_crash_leaves_two_copies_of_a_log_the_complete_one_is_used() {
 }
 
 #[test]
+fn the_copy_of_a_compacted_log_begins_anew_after_a_restart() {
+    for (cleaned_to, is_continued) in [(None, true), (Some(10), false)] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 20);
+        broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+        broker.copy();
+        broker.dirs.get("t", 0).unwrap().set_cleaned_to(cleaned_to);
+        let (broker, _) = broker.restart(true);
+        assert_eq!(broker.copy() == 0, is_continued);
+        assert_eq!(broker.finish_move().end_offset(), 20);
+    }
+}
+
+#[test]
 fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
     let broker = Broker::start();
     broker.create(0);
