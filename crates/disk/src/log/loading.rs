@@ -12,6 +12,7 @@ use crate::log::settings::LogSettings;
 use crate::log::table::Broken;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::folder::Folder;
+use crate::storage::replace::remove_if_there;
 use crate::storage::{checkpoint, folder, limits, partition_metadata};
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -71,6 +72,8 @@ struct FoundFolder {
     is_future: bool,
     /// Whether it is a copy whose log was found, too. Without that log, the copy may hold the only remaining records.
     has_original: bool,
+    /// Whether it is the old folder of a log that has moved to another log dir.
+    was_replaced: bool,
     checkpoints: Arc<Checkpoints>,
 }
 
@@ -124,6 +127,7 @@ impl LogDirs {
         for folder in &mut found {
             folder.has_original = folder.is_future && folders.contains(&(folder.topic.clone(), folder.partition));
         }
+        self.check_replaced(&mut found, catalogue, &mut report);
         let shared = Mutex::new(report);
         self.found.store(found.len(), Ordering::Relaxed);
         self.on_threads(threads_per_dir, &found, |folder| {
@@ -146,6 +150,35 @@ impl LogDirs {
         }
         self.resume_moves();
         report
+    }
+
+    /// Handles old folders of logs that have moved. If the new folder is missing, so are the latest records. A replica
+    /// then counts as lost. The only replica of a partition is not opened while the new folder may be in an offline dir.
+    fn check_replaced(&self, found: &mut Vec<FoundFolder>, catalogue: &dyn Catalogue, report: &mut LoadReport) {
+        let key = |found: &FoundFolder| (found.topic.clone(), found.partition);
+        let current = found.iter().filter(|found| !found.is_future && !found.was_replaced);
+        let current: HashSet<TopicPartition> = current.map(key).collect();
+        let has_offline_dir = self.dirs.iter().any(|dir| !dir.is_online());
+        found.retain(|old| {
+            if !old.was_replaced {
+                return true;
+            }
+            let is_outdated = !current.contains(&key(old));
+            if is_outdated && has_offline_dir && !catalogue.is_replicated(&old.topic, old.partition) {
+                return false;
+            }
+            let lost = catalogue
+                .topic_id(&old.topic, old.partition, None)
+                .filter(|_| is_outdated);
+            // `lost_folders` reads the list of losses, so the folder's own mark is not needed after that.
+            let mark = old.dir.path().join(&old.name).join(folder::REPLACED);
+            let noted = losses::add(old.dir.path(), lost.map(|id| (id, old.partition)));
+            if let Err(error) = noted.and_then(|_| remove_if_there(&mark)) {
+                report.warnings.push(format!("{}: {error}", mark.display()));
+                report.doubtful.extend(lost.map(|id| (id, old.partition)));
+            }
+            true
+        });
     }
 
     /// Partitions that had records in this dir when the last process ended, but whose folder is missing. They are
@@ -255,6 +288,7 @@ impl LogDirs {
                 partition,
                 is_future,
                 has_original: false,
+                was_replaced: entry.path().join(folder::REPLACED).exists(),
                 checkpoints: checkpoints.clone(),
             });
         }

@@ -11,7 +11,7 @@ use crate::log::dir::{Dir, FUTURE, FolderName};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
-use crate::storage::replace;
+use crate::storage::{folder, replace};
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, Uuid};
 use std::path::Path;
@@ -234,6 +234,10 @@ impl LogDirs {
         if meant {
             table.copies.remove(copy.topic(), copy.partition());
             table.logs.insert(moving.copy.clone());
+            drop(table);
+            // The old folder stays until `finish_move` has flushed the new one, or for good if that fails. An error here
+            // does not stop the move, because logs are often moved away from a disk that is full.
+            let _ = replace::replace(&log.path().join(folder::REPLACED), &[], false);
         }
         Ok(meant)
     }

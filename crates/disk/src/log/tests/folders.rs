@@ -327,6 +327,30 @@ fn if_a_crash_leaves_two_copies_of_a_log_the_complete_one_is_used() {
 }
 
 #[test]
+fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_gone() {
+    for is_offline in [false, true] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 3);
+        broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+        broker.copy();
+        assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+        broker.fill(0, 3);
+        let Broker { folder, dirs } = broker;
+        drop(dirs);
+        std::fs::remove_dir_all(folder.path().join("two/t-0")).unwrap();
+        let dirs = open(&folder);
+        if is_offline {
+            dirs.dirs()[1].set_offline();
+        }
+        let report = dirs.load(&OneTopic, 2, NOW);
+        assert_eq!(dirs.get("t", 0).is_none(), is_offline);
+        let listed = crate::log::losses::add(&folder.path().join("one"), []).unwrap();
+        assert!(is_offline || listed.contains(&(TOPIC_ID, 0)), "{report:?}");
+    }
+}
+
+#[test]
 fn the_copy_of_a_compacted_log_begins_anew_after_a_restart() {
     for (cleaned_to, is_continued) in [(None, true), (Some(10), false)] {
         let broker = Broker::start();
