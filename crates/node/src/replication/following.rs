@@ -109,7 +109,7 @@ impl Partition {
         let has_missed = match log.missed_in(&fetched.records, now) {
             Missed::Nothing => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
-            Missed::Perhaps => copies == 0 && is_compacted,
+            Missed::Perhaps => copies == 0,
             Missed::Outcome => copies < MOST_COPIES,
         };
         if has_missed && held.is_in_isr {
@@ -308,16 +308,20 @@ mod tests {
             ("a gap of recent records", 5, RETENTION_MS - 1, &[LEADER], Some(6)),
             ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
             ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
+            ("it is no longer compacted", 5, RETENTION_MS, &[LEADER], Some(0)),
         ] {
             let folder = Scratch::make().unwrap();
             let mut settings = LogSettings::default();
-            (settings.batches.compacted, settings.delete_retention_ms) = (true, RETENTION_MS);
+            let is_compacted = case != "it is no longer compacted";
+            (settings.batches.compacted, settings.delete_retention_ms) = (is_compacted, RETENTION_MS);
             let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
             let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
             let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
             let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
-            partition.follow_metadata(&with_isr(&[LEADER, OWN]));
+            // No fetch response follows while the replica is in the ISR, because nobody writes.
+            partition.follow_metadata(&with_isr(&[LEADER]));
             partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
+            partition.follow_metadata(&with_isr(&[LEADER, OWN]));
             partition.follow_metadata(&with_isr(isr));
             let standing = partition.append_fetched(1, &fetched(next, 10), now);
             assert_eq!(standing.ok().map(|standing| standing.end), end, "{case}");

@@ -27,7 +27,7 @@ use ottla_disk::log::{How, Log, LogSettings, Proof, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -189,7 +189,12 @@ impl Partition {
         }
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
+        let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);
+        if held.is_in_isr != was_in_isr {
+            // A replica in the ISR has a complete copy. If nobody writes, no fetch response arrives to show that.
+            self.copies_begun.store(0, Ordering::Relaxed);
+        }
         // Only other replicas could remove their records because of a wrong log dir.
         held.directory = known
             .directory_of(self.brokers.own)
