@@ -117,20 +117,14 @@ impl LogDirs {
         table.moving().map(|(log, copy)| Move { log, copy }).collect()
     }
 
-    /// Continues the moves that the last process has begun. Called once all logs are open.
+    /// Begins the moves of the last process again. Called once all logs are open.
+    ///
+    /// An old copy is not continued, because nothing proves that it still matches its log. If one of the two dirs was
+    /// offline for a while, the log may have been truncated or compacted, or the copy may have a gap.
     pub(super) fn resume_moves(&self) {
         for Move { log, copy } in self.moves() {
             log.log.copy_begins();
-            // The log may have been truncated just before the stop, and the copy not yet. Equal epochs at the same
-            // offset prove that everything before it is equal, too.
-            let last = copy.log.end_offset() - 1;
-            let differs = last >= log.log.end_offset() || copy.log.epoch_at(last) != log.log.epoch_at(last);
-            // If the copy's log dir was offline for a while, compaction may have removed tombstones and markers that
-            // the copy still needs.
-            let was_compacted = log.log.settings().batches.compacted || log.log.cleaned_to().is_some();
-            if differs || was_compacted {
-                log.log.note_cut(copy.log.log_start());
-            }
+            log.log.note_cut(copy.log.log_start().min(log.log.log_start()));
         }
     }
 

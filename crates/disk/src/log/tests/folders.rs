@@ -351,21 +351,6 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
 }
 
 #[test]
-fn the_copy_of_a_compacted_log_begins_anew_after_a_restart() {
-    for (cleaned_to, is_continued) in [(None, true), (Some(10), false)] {
-        let broker = Broker::start();
-        broker.create(0);
-        broker.fill(0, 20);
-        broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-        broker.copy();
-        broker.dirs.get("t", 0).unwrap().set_cleaned_to(cleaned_to);
-        let (broker, _) = broker.restart(true);
-        assert_eq!(broker.copy() == 0, is_continued);
-        assert_eq!(broker.finish_move().end_offset(), 20);
-    }
-}
-
-#[test]
 fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
     let broker = Broker::start();
     broker.create(0);
@@ -465,7 +450,7 @@ fn deleting_a_log_during_a_flush_does_not_take_its_log_dir_offline() {
 }
 
 #[test]
-fn a_copy_completed_before_a_restart_gets_the_current_high_watermark() {
+fn a_copy_is_made_anew_after_a_restart_and_gets_the_current_high_watermark() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
@@ -474,7 +459,7 @@ fn a_copy_completed_before_a_restart_gets_the_current_high_watermark() {
     let (broker, _) = broker.restart(true);
     let current = broker.dirs.get("t", 0).unwrap();
     current.advance_high_watermark(current.end_offset());
-    assert_eq!(broker.copy(), 0);
+    assert!(broker.copy() > 0, "the old copy may be outdated");
     let moved = broker.finish_move();
     assert_eq!((moved.end_offset(), moved.high_watermark()), (20, 20));
 }
