@@ -410,9 +410,10 @@ impl LogDirs {
         if matches!(read, partition_metadata::MetadataContent::Missing)
             && !catalogue.is_replicated(&found.topic, found.partition)
             && let Some(had) = known.and_then(|id| found.extent_at_stop(&key, id))
-            && Inventory::take(&Folder::new(path.to_path_buf()))?.bytes() != had.bytes
         {
-            known = None;
+            // After a kill, the stored size may lack the last write.
+            let bytes = Inventory::take(&Folder::new(path.to_path_buf()))?.bytes();
+            known = known.filter(|_| bytes == had.bytes || (bytes > had.bytes && !found.dir.last_stop.clean));
         }
         let Some(topic_id) = known else {
             let unique = Uuid((self.random)());

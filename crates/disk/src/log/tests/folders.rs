@@ -878,6 +878,18 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
 }
 
 #[test]
+fn a_folder_without_a_topic_id_is_kept_after_a_kill_in_the_middle_of_a_write() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    let segment = broker.path("one/t-0/00000000000000000000.log");
+    std::fs::write(&segment, [std::fs::read(&segment).unwrap(), vec![1; 20]].concat()).unwrap();
+    std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).map(|log| log.end_offset()), Some(3));
+}
+
+#[test]
 fn a_folder_without_a_topic_id_is_kept_only_if_it_has_the_size_of_the_last_stop() {
     for is_older_topic in [false, true] {
         let broker = Broker::start();
