@@ -336,7 +336,7 @@ impl LogDirs {
                 } else if let Some(loser) = self.adopt(hosted, &report.whole_to) {
                     let name = loser.log.path().display().to_string();
                     report.warnings.push(format!(
-                        "{name} is there twice; the one that is whole for longer stays, this one is set aside"
+                        "{name} is there twice; the more recent log stays, and this one is set aside"
                     ));
                     report.strays.extend(self.set_aside(&loser));
                 }
@@ -366,10 +366,15 @@ impl LogDirs {
         }
     }
 
-    /// Adds a log to the table. A crash during a move can leave two logs of the same partition. The one that is
-    /// complete up to the higher offset stays, the other one is returned.
+    /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
+    /// partition. The one whose complete part ends in the later leader epoch stays, or else the longer one. The other
+    /// one is returned.
     fn adopt(&self, hosted: Hosted, whole_to: &HashMap<PathBuf, Offset>) -> Option<Hosted> {
-        let end_of = |log: &Log| whole_to.get(&*log.path()).copied().unwrap_or(log.end_offset());
+        let end_of = |log: &Log| {
+            let end = whole_to.get(&*log.path()).copied().unwrap_or(log.end_offset());
+            // If all records were deleted, the only epoch begins at the end.
+            (log.epoch_at(end - 1).or(log.epoch_at(end)), end)
+        };
         let end = end_of(&hosted.log);
         let other = self.table_mut().logs.insert(hosted)?;
         if end_of(&other.log) > end {

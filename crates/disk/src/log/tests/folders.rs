@@ -351,6 +351,23 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
 }
 
 #[test]
+fn of_two_logs_of_a_partition_the_one_with_the_later_leader_epoch_stays() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 8);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.truncate_to(3, NOW).unwrap();
+    log.append(&batch(&[NOW], 100), &How::client(1), NOW).unwrap();
+    drop(log);
+    let (broker, _) = broker.restart(false);
+    let hosted = broker.dirs.hosted("t", 0).unwrap();
+    assert_eq!((hosted.dir.path(), hosted.log.end_offset()), (&*broker.path("two"), 4));
+}
+
+#[test]
 fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
     let broker = Broker::start();
     broker.create(0);
