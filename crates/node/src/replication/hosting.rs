@@ -200,17 +200,18 @@ impl Hosting {
             .collect()
     }
 
-    /// Keeps partitions with one replica offline whose log was not found while a log dir is offline. They move without
-    /// waiting for the controller, so its record may be outdated, and a new log would use their offsets a second time.
+    /// Keeps partitions offline whose log was not found while a log dir is offline, unless another replica has their
+    /// records. An only replica moves without waiting for the controller, so its record may be outdated, and a new log
+    /// would use the offsets a second time.
     fn await_offline_dirs(&self, image: &Image) {
         if !self.has_offline_dir() {
             return;
         }
+        let is_only_here = |known: &metadata::Partition| {
+            known.replicas.contains(&self.node_id) && known.rivals(self.node_id).next().is_none()
+        };
         for topic in image.topics() {
-            let only_here = topic
-                .partitions()
-                .iter()
-                .filter(|known| known.replicas == [self.node_id]);
+            let only_here = topic.partitions().iter().filter(|known| is_only_here(known));
             only_here.for_each(|known| self.dirs.await_offline_dir(&topic.name, known.index));
         }
     }

@@ -297,18 +297,21 @@ async fn a_lost_log_is_not_recreated_while_it_may_be_in_an_offline_log_dir() {
 
 #[tokio::test]
 async fn a_partition_with_one_replica_does_not_begin_anew_while_it_may_have_moved_to_an_offline_dir() {
-    let folder = Scratch::make().unwrap();
-    let dirs = open(&folder, &[("one", ONE), ("two", TWO)]);
-    dirs.fail(&dirs.dirs()[1]);
-    let hosting = Hosting::new(NODE, Arc::new(dirs), Arc::new(ManualClock::at(0)));
-    let config = BrokerConfig::from_properties(&Properties::new()).unwrap();
-    let (image, changes) = cluster_of(&[PartitionRecord {
-        replicas: vec![NODE],
-        leader: NODE,
-        directories: vec![ONE],
-        ..replicated(0, ONE, vec![NODE])
-    }]);
-    hosting.load(&image, &config, 0);
-    hosting.apply(&image, &changes, &LiveConfig::new(config), 0);
-    assert!(hosting.replicas.get(TOPIC, 0).is_none());
+    // In the second case, a replica was added that has not copied anything yet.
+    for replicas in [vec![NODE], vec![NODE, OTHER]] {
+        let folder = Scratch::make().unwrap();
+        let dirs = open(&folder, &[("one", ONE), ("two", TWO)]);
+        dirs.fail(&dirs.dirs()[1]);
+        let hosting = Hosting::new(NODE, Arc::new(dirs), Arc::new(ManualClock::at(0)));
+        let config = BrokerConfig::from_properties(&Properties::new()).unwrap();
+        let (image, changes) = cluster_of(&[PartitionRecord {
+            directories: vec![ONE; replicas.len()],
+            replicas,
+            leader: NODE,
+            ..replicated(0, ONE, vec![NODE])
+        }]);
+        hosting.load(&image, &config, 0);
+        hosting.apply(&image, &changes, &LiveConfig::new(config), 0);
+        assert!(hosting.replicas.get(TOPIC, 0).is_none());
+    }
 }
