@@ -61,17 +61,10 @@ pub async fn handle(
     coordinators: &Coordination,
     request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
-    if let Err(rejection) = check_framing(&request) {
-        return refuse_whole(&request, &rejection);
-    }
-    let transactional = match Transactional::of(&request) {
+    let transactional = match check_whole(cx, &request) {
         Ok(transactional) => transactional,
         Err(rejection) => return refuse_whole(&request, &rejection),
     };
-    if transactional != Transactional::No && !may_write_in_transaction(cx, &request) {
-        let rejection = Rejection::new(ErrorCode::TransactionalIdAuthorizationFailed, "");
-        return refuse_whole(&request, &rejection);
-    }
     let image = metadata.image();
     let proofs = match transactional {
         Transactional::No | Transactional::Several => Proofs::default(),
@@ -135,6 +128,16 @@ pub async fn handle(
         response.throttle_time_ms = response.throttle_time_ms.max(peer.muted_ms());
         encoded(&response, prefix)
     }))
+}
+
+/// The checks that refuse a request as a whole. Returns whether the request belongs to a transaction.
+fn check_whole(cx: &Context, request: &ProduceRequest) -> Result<Transactional, Rejection> {
+    check_framing(request)?;
+    let transactional = Transactional::of(request)?;
+    if transactional != Transactional::No && !may_write_in_transaction(cx, request) {
+        return Err(Rejection::new(ErrorCode::TransactionalIdAuthorizationFailed, ""));
+    }
+    Ok(transactional)
 }
 
 fn may_write_in_transaction(cx: &Context, request: &ProduceRequest) -> bool {
