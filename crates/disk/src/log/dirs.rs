@@ -145,6 +145,10 @@ impl LogDirs {
         broken.is_some_and(|broken| broken.dir.is_online())
     }
 
+    pub fn has_offline_dir(&self) -> bool {
+        self.dirs.iter().any(|dir| !dir.is_online())
+    }
+
     /// Keeps a partition without a log from being created anew, if a log dir is offline that may hold its records.
     pub fn await_offline_dir(&self, topic: &str, partition: PartitionId) {
         let offline = self.dirs.iter().find(|dir| !dir.is_online());
@@ -259,7 +263,7 @@ impl LogDirs {
             }
             // If all dirs are online but none has this id, the disk was replaced, and the log begins anew on another
             // one.
-            if self.dirs.iter().any(|dir| !dir.is_online()) {
+            if self.has_offline_dir() {
                 return Err(missing("its log dir is offline"));
             }
         }

@@ -158,7 +158,7 @@ impl LogDirs {
         let key = |found: &FoundFolder| (found.topic.clone(), found.partition);
         let current = found.iter().filter(|found| !found.is_future && !found.was_replaced);
         let current: HashSet<TopicPartition> = current.map(key).collect();
-        let has_offline_dir = self.dirs.iter().any(|dir| !dir.is_online());
+        let has_offline_dir = self.has_offline_dir();
         found.retain(|old| {
             if !old.was_replaced {
                 return true;

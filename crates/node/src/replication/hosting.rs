@@ -182,7 +182,7 @@ impl Hosting {
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
             let known = known.filter(|known| known.directory_of(self.node_id) == copy.dir.id());
             // Without other replicas, records that the copy lacks could not be fetched again.
-            known.is_some_and(|known| known.replicas.len() > 1 || !self.has_offline_dir())
+            known.is_some_and(|known| known.replicas.len() > 1 || !self.dirs.has_offline_dir())
         });
         for copy in &orphans {
             let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
@@ -204,7 +204,7 @@ impl Hosting {
     /// records. An only replica moves without waiting for the controller, so its record may be outdated, and a new log
     /// would use the offsets a second time.
     fn await_offline_dirs(&self, image: &Image) {
-        if !self.has_offline_dir() {
+        if !self.dirs.has_offline_dir() {
             return;
         }
         let is_only_here = |known: &metadata::Partition| {
@@ -216,15 +216,11 @@ impl Hosting {
         }
     }
 
-    fn has_offline_dir(&self) -> bool {
-        self.dirs.dirs().iter().any(|dir| !dir.is_online())
-    }
-
     /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more,
     /// or `directory::LOST`. They begin anew, without records.
     fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
         let dirs = self.dirs.dirs();
-        if self.has_offline_dir() {
+        if self.dirs.has_offline_dir() {
             // The replicas may be in a dir that is offline, so they are not created again.
             return Vec::new();
         }
@@ -251,7 +247,7 @@ impl Hosting {
     fn never_had_records(&self, topic: &Topic, known: &metadata::Partition) -> bool {
         let is_unused = match self.dirs.get(&topic.name, known.index) {
             Some(log) => log.end_offset() == 0,
-            None => !self.is_there(&topic.name, known.index) && !self.has_offline_dir(),
+            None => !self.is_there(&topic.name, known.index) && !self.dirs.has_offline_dir(),
         };
         is_unused && known.replicas.contains(&self.node_id)
     }
