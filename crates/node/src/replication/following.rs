@@ -318,7 +318,7 @@ mod tests {
             let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
             let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
             let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
-            // No fetch response follows while the replica is in the ISR, because nobody writes.
+            // The partition is idle, so the replica gets no fetch response while it is in the ISR.
             partition.follow_metadata(&with_isr(&[LEADER]));
             partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
             partition.follow_metadata(&with_isr(&[LEADER, OWN]));

@@ -192,7 +192,7 @@ impl Partition {
         let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);
         if held.is_in_isr != was_in_isr {
-            // A replica in the ISR has a complete copy. If nobody writes, no fetch response arrives to show that.
+            // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
             self.copies_begun.store(0, Ordering::Relaxed);
         }
         // Only other replicas could remove their records because of a wrong log dir.
