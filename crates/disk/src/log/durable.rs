@@ -81,7 +81,12 @@ impl Log {
             let folder_changed = std::mem::take(&mut writer.folder_changed);
             writer.flushing_to = up_to;
             drop(writer);
-            if let Err(error) = self.flush_segments(&self.segments(), (from, up_to), folder_changed) {
+            let segments = self.segments();
+            let mut flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
+            if folder_changed {
+                flushed = flushed.and_then(|()| self.list_segments(&segments));
+            }
+            if let Err(error) = flushed {
                 self.writer().folder_changed |= folder_changed;
                 self.may_have_lost_records();
                 return Err(error);

@@ -134,6 +134,7 @@ impl Inventory {
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
             && name != folder::START
+            && name != folder::SEGMENTS
             && name != "quorum-state"
             && !is_raft_snapshot(&name)
         {

@@ -8,7 +8,7 @@
 //! - `producers`, `verification` and `epochs` have the state that appends are checked against.
 //! - `retention` and `cleaner` remove old records.
 //! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
-//! - `last_stop`, `extents` and `losses` find out whether records were lost while the broker was down.
+//! - `last_stop`, `extents`, `segment_list` and `losses` find out whether records were lost while the broker was down.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loading`, `keeping` and `moving` add to that.
 
@@ -33,6 +33,7 @@ mod read;
 mod recover;
 pub(crate) mod replica;
 mod retention;
+mod segment_list;
 pub(crate) mod settings;
 mod table;
 mod tail;

@@ -12,10 +12,10 @@ use crate::log::extents::Extent;
 use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
-use crate::log::recover;
 use crate::log::recover::{Recovered, Replay};
 use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_doubt, segment_of};
 use crate::log::settings::LogSettings;
+use crate::log::{recover, segment_list};
 use crate::storage::folder::Folder;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
@@ -91,6 +91,11 @@ impl Log {
             doubtful: None,
             epochs_are_new: false,
             was_unchecked: inventory.is_unchecked,
+            listed: if settings.batches.compacted {
+                segment_list::read(&folder)?
+            } else {
+                None
+            },
         };
         opening.note_strange(&inventory);
         opening.recall_doubt()?;
@@ -151,6 +156,8 @@ struct Opening<'a> {
     epochs_are_new: bool,
     /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
     was_unchecked: bool,
+    /// Base offsets of the segments that a compacted log had; `None` if that is unknown.
+    listed: Option<Vec<Offset>>,
 }
 
 impl Opening<'_> {
@@ -198,6 +205,7 @@ impl Opening<'_> {
         let mut epochs;
         (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
         self.look_for_missing_segments(&inventory, &epochs)?;
+        self.look_for_listed_segments(&inventory)?;
         let mut segments = self.segments(&inventory)?;
         if let Some(start) = self.start_by_epochs(&segments, &epochs)?
             && self.read_offset(folder::START)? != Some(Some(start))
@@ -302,6 +310,32 @@ impl Opening<'_> {
         Ok(())
     }
 
+    /// Marks a compacted log as doubtful if it lacks a segment of its list.
+    fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
+        // After a clean shutdown of Kafka, the list may be outdated.
+        let is_from_kafka = self.how.clean && self.how.extent_at_stop.is_none();
+        if !self.how.replicated || is_from_kafka || self.listed.is_none() {
+            return Ok(());
+        }
+        let start = self.read_offset(folder::START)?.flatten().unwrap_or(0);
+        let flushed = start.max(self.how.log_start)..self.how.recovery_point;
+        let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
+        if let Some(missing) = self.listed.iter().flatten().copied().find(is_missing) {
+            self.warn(format!("segment {missing} is missing"));
+            self.doubt(missing)?;
+        }
+        Ok(())
+    }
+
+    /// Brings the list of segments of a compacted log up to date.
+    fn list_segments(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
+        let bases = segments.iter().map(|segment| &segment.base_offset);
+        if self.settings.batches.compacted && !self.listed.iter().flatten().eq(bases) {
+            segment_list::write(self.folder, segments)?;
+        }
+        Ok(())
+    }
+
     /// Determines the log start offset, and brings the high watermark and the recovery point into the range of the log.
     fn finish(
         &mut self,
@@ -324,6 +358,7 @@ impl Opening<'_> {
             end_offset = log_start;
             producers = Producers::default();
         }
+        self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
         let may_lack_markers = self.note_unchecked(&producers)?;
@@ -513,6 +548,8 @@ impl Opening<'_> {
             // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
             // even if that causes a needless copy.
             None if closed.size() == 0 || next.base_offset > self.how.recovery_point => Ok(next.base_offset),
+            // Without the list, nothing proves that there was no segment in the gap.
+            None if self.listed.is_none() && self.how.is_own && !self.how.clean => Ok(next.base_offset),
             None => closed.indexed_end(),
         }
     }

@@ -77,8 +77,8 @@ impl Log {
     /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
+        replace::replace(&self.folder.named(folder::START), start.to_string().as_bytes(), false)?;
         if epochs.truncate_start(start) {
-            replace::replace(&self.folder.named(folder::START), start.to_string().as_bytes(), false)?;
             self.write_epochs(&epochs, false)?;
         }
         drop(epochs);
@@ -193,6 +193,7 @@ impl Log {
         self.forget_flushed(writer, offset)?;
         self.forget_extent();
         let segments = self.segments();
+        remove_if_there(&self.folder.named(folder::SEGMENTS))?;
         // A replica that was just created has no records that could reappear, so no flush is needed.
         match &*segments {
             [only] if only.size() == 0 && only.base_offset <= offset => only.remove()?,

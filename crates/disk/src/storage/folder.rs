@@ -26,6 +26,8 @@ pub(crate) const UNCHECKED: &str = ".ottla_unchecked";
 pub(crate) const REPLACED: &str = ".ottla_replaced";
 /// The log start offset as this broker last set it. It proves that the first leader epoch begins there on purpose.
 pub const START: &str = ".ottla_start";
+/// The base offsets of the segments of a compacted log.
+pub(crate) const SEGMENTS: &str = ".ottla_segments";
 
 /// The current path of a partition's folder.
 #[derive(Debug)]

@@ -4,6 +4,7 @@
 //! replacement.
 
 use crate::log::replica::{Log, Writer};
+use crate::log::segment_list;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace::sync_folder;
 use crate::storage::segment::Segment;
@@ -22,6 +23,7 @@ impl Log {
         now: Timestamp,
     ) -> Result<bool, Rejection> {
         let swapped = {
+            let _flushing = self.flushing.lock();
             let mut writer = self.writer();
             let place = self.place_of(old).filter(|_| self.cleaning.is_current(cuts));
             match place.filter(|_| self.usable().is_ok()) {
@@ -59,6 +61,12 @@ impl Log {
         let segments = self.segments();
         let outside = segments.iter().enumerate().filter(|(index, _)| !place.contains(index));
         self.expect_extent(outside.map(|(_, segment)| segment), &cleaned);
+        // The compacted segment gets the base offset of the first one that it replaces.
+        let mut list = segments.to_vec();
+        list.drain(place.start + 1..place.end);
+        if place.len() > 1 {
+            segment_list::write(&self.folder, &list)?;
+        }
         cleaned.announce()?;
         // A power failure may keep any subset of renames that were not flushed. So each step is flushed before the next
         // one. Otherwise neither the old segments nor the compacted one might be left. Only writers of this partition
@@ -73,8 +81,7 @@ impl Log {
         }
         sync_folder(&self.path())?;
         let cleaned = Arc::new(cleaned.settle(&self.place.pool)?);
-        let mut list = segments.to_vec();
-        list.splice(place, [cleaned]);
+        list.splice(place.start..=place.start, [cleaned]);
         self.set_segments(list);
         self.tell_extent();
         writer.folder_changed = true;

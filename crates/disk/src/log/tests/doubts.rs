@@ -259,6 +259,51 @@ fn a_missing_segment_of_a_compacted_log_is_detected() {
 }
 
 #[test]
+fn a_flushed_segment_of_a_compacted_log_is_missed_after_a_power_failure() {
+    for (loses_segment, loses_list) in [(false, false), (true, false), (true, true)] {
+        let (mut world, mut known) = killed_after_compaction();
+        for _ in 0..60 {
+            world.put("last", Some("a value of some length"));
+        }
+        world.log.flush(world.log.end_offset(), NOW).unwrap();
+        (known.recovery_point, known.extent_at_stop) = (world.log.recovery_point(), None);
+        let names = world.names();
+        let mut logs = names.iter().filter_map(|name| name.strip_suffix(".log"));
+        let lost = logs.nth_back(1).unwrap();
+        for name in names.iter().filter(|name| loses_segment && name.starts_with(lost)) {
+            std::fs::remove_file(world.path(name)).unwrap();
+        }
+        if loses_list {
+            std::fs::remove_file(world.path(".ottla_segments")).unwrap();
+        }
+        world.reopen(false, known);
+        let expected = loses_segment.then_some(0);
+        assert_eq!(world.log.doubtful_from(), expected, "list lost: {loses_list}");
+    }
+}
+
+#[test]
+fn a_compacted_log_that_loses_its_empty_first_segment_is_copied_again() {
+    let mut world = compacted();
+    for _ in 0..60 {
+        world.put("same", Some("a value of some length"));
+    }
+    world.roll_and_clean();
+    let first = "00000000000000000000";
+    assert_eq!(std::fs::read(world.path(&format!("{first}.log"))).unwrap(), []);
+    let known = Known {
+        replicated: true,
+        extent_at_stop: Some(world.log.current_extent()),
+        ..world.stop()
+    };
+    for name in world.names().iter().filter(|name| name.starts_with(first)) {
+        std::fs::remove_file(world.path(name)).unwrap();
+    }
+    world.reopen(true, known);
+    assert_eq!(world.log.doubtful_from(), Some(0));
+}
+
+#[test]
 fn a_lost_end_of_a_compacted_log_is_detected_if_its_former_size_is_known() {
     let (mut world, known) = killed_after_compaction();
     let last = world.names().into_iter().rfind(|name| name.ends_with(".log")).unwrap();
