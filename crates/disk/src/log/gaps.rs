@@ -36,8 +36,10 @@ impl Log {
             let expected = previous.map_or_else(|| self.end_offset(), |previous| previous.next_offset());
             let lacks_records = header.base_offset > expected || header.count <= header.last_offset_delta;
             // The removed records were written after the previous batch, so they cannot have expired before it.
+            // A timestamp in the future says nothing about when that batch was written.
             let before = || previous.or_else(|| self.header_at(expected - 1));
-            if lacks_records && before().is_none_or(|before| before.max_timestamp <= expired) {
+            let is_recent = |before: BatchHeader| expired < before.max_timestamp && before.max_timestamp <= now;
+            if lacks_records && !before().is_some_and(is_recent) {
                 missed = Missed::Perhaps;
             }
             previous = Some(header);

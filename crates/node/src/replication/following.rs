@@ -307,6 +307,7 @@ mod tests {
             ("no gap", 1, RETENTION_MS, &[LEADER][..], Some(2)),
             ("a gap of recent records", 5, RETENTION_MS - 1, &[LEADER], Some(6)),
             ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
+            ("a gap after a timestamp in the future", 5, -1, &[LEADER], Some(0)),
             ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
             ("it is no longer compacted", 5, RETENTION_MS, &[LEADER], Some(0)),
         ] {
