@@ -32,6 +32,7 @@ mod socket_options;
 pub mod standard_error;
 mod stopping;
 mod test_folder;
+mod turns;
 
 pub use container::Container;
 pub use enough_threads::check_threads;
@@ -52,6 +53,7 @@ pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
 pub use stopping::{asked_to_stop, stop_signal, stop_when_input_ends};
 pub use test_folder::TestFolder;
+pub use turns::Turns;
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::critical_task;
 use ottla_base::system;
-use ottla_base::system::Container;
+use ottla_base::system::{Container, Turns};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -166,6 +166,7 @@ impl Listeners {
             controller: bound.controller,
             secure,
             refused: Arc::default(),
+            turns: Arc::new(Turns::for_this_runtime()),
             authenticates,
             anywhere,
             container: self.container.clone(),

@@ -18,15 +18,14 @@ use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
 use crate::session::{authentication, logins};
 use bytes::{Bytes, BytesMut};
-use ottla_base::system::Instant;
 use ottla_base::system::standard_error::caused_by;
+use ottla_base::system::{Instant, Turns};
 use ottla_base::tls::Stream;
 use ottla_schema::writer::Part;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::yield_now;
 use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
@@ -62,6 +61,8 @@ pub struct Connection {
     pub authenticates: bool,
     /// Recently refused clients of the listener, so that each failure is logged only once.
     pub refused: Arc<Refused>,
+    /// Lets other clients run while this one sends without pause.
+    pub turns: Arc<Turns>,
 }
 
 /// Time limit for the whole login exchange.
@@ -71,6 +72,9 @@ const LOGIN: Duration = Duration::from_secs(60);
 /// has to wait for a few turns of each busy client, which takes some ten milliseconds with 64 of them.
 const TURN: Duration = Duration::from_micros(200);
 
+/// The same if no other client was waiting after the previous turn. Giving way costs CPU time even then.
+const TURN_ALONE: Duration = Duration::from_millis(4);
+
 /// Received bytes that are not processed yet.
 #[derive(Default)]
 struct Incoming {
@@ -78,17 +82,21 @@ struct Incoming {
     buffer: Option<BytesMut>,
     /// Since when this client has kept its thread busy without a pause; `None` before its second request.
     busy_since: Option<Instant>,
+    /// Whether it got its thread back at once after its previous turn.
+    is_alone: bool,
 }
 
 impl Incoming {
-    /// Lets other clients run once this one has used up its `TURN`. The runtime does not do that by itself, because
+    /// Lets other clients run once this one has used up its turn. The runtime does not do that by itself, because
     /// reading bytes that have arrived never waits.
-    async fn give_way(&mut self) {
+    async fn give_way(&mut self, turns: &Turns) {
+        let turn = if self.is_alone { TURN_ALONE } else { TURN };
         match self.busy_since {
             None => self.busy_since = Some(Instant::now()),
-            Some(since) if since.elapsed() >= TURN => {
-                self.busy_since = None;
-                yield_now().await;
+            Some(since) if since.elapsed() >= turn => {
+                let paused = Instant::now();
+                turns.give_way().await;
+                (self.busy_since, self.is_alone) = (None, paused.elapsed() < TURN);
             }
             Some(_) => {}
         }
@@ -424,7 +432,7 @@ impl Connection {
                     if has_waited {
                         incoming.busy_since = None;
                     } else {
-                        incoming.give_way().await;
+                        incoming.give_way(&self.turns).await;
                     }
                     let frame = frame.split_off(4);
                     return Ok(Some(match share {
@@ -440,7 +448,7 @@ impl Connection {
             match self.stream.read(&mut buffer, wanted) {
                 Ok(0) => return Ok(None),
                 // A large frame, too, may arrive so fast that reading it never waits.
-                Ok(_) if buffer.len() > SMALL => incoming.give_way().await,
+                Ok(_) if buffer.len() > SMALL => incoming.give_way(&self.turns).await,
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     buffer = self.wait(buffer).await?;

@@ -12,7 +12,7 @@ use crate::services::Services;
 use crate::session::logins::Outcome;
 use crate::session::peer::Peer;
 use ottla_base::locks::Mutex;
-use ottla_base::system::{Container, Instant, Tasks, TcpListener, TcpStream};
+use ottla_base::system::{Container, Instant, Tasks, TcpListener, TcpStream, Turns};
 use ottla_base::tls::Stream;
 use std::collections::VecDeque;
 use std::io;
@@ -51,6 +51,7 @@ pub struct Listener {
     /// Whether it speaks TLS.
     pub secure: bool,
     pub refused: Arc<Refused>,
+    pub turns: Arc<Turns>,
     /// Whether clients have to authenticate with SASL.
     pub authenticates: bool,
     /// Whether clients are told the address that they connected to instead of the advertised one
@@ -101,6 +102,7 @@ async fn serve_connection(
         place,
         authenticates: listener.authenticates,
         refused: listener.refused.clone(),
+        turns: listener.turns.clone(),
     };
     connection.serve().await;
 }
