@@ -187,6 +187,12 @@ impl Transactions {
             Some(Fate::Ended { epoch, .. }) => ahead > least || !owns_epoch || epoch == producer.epoch,
             _ => false,
         };
+        // The partition already has the marker of the prepared transaction. So the open one is the next, of which the
+        // coordinator has lost all records. The marker that is sent again must not end it, too.
+        let has_marker = |written: Timestamp| written >= known.updated && written > known.started;
+        if may_be_current && !owns_epoch && known.state.is_prepared() && unended.last_marker.is_some_and(has_marker) {
+            return Fate::Unknown;
+        }
         if may_be_current && ahead >= least && !is_earlier {
             return Fate::Pending;
         }
@@ -398,6 +404,21 @@ mod tests {
             assert_eq!(fate(&mut driver, first, 0, Some(decided - 1)), committed, "{version}");
             assert_eq!(fate(&mut driver, second, 0, Some(decided)), Fate::Pending, "{version}");
         }
+    }
+
+    #[test]
+    fn a_marker_that_is_sent_again_does_not_end_the_next_transaction() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        let started = driver.world.now;
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.world.now += 10;
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        // The coordinator's log has lost everything after PrepareCommit.
+        driver.reload();
+        assert_eq!(fate(&mut driver, producer, 0, Some(started + 10)), Fate::Unknown);
+        let committed = Fate::Ended { commit: true, epoch: 0 };
+        assert_eq!(fate(&mut driver, producer, 0, Some(started)), committed);
     }
 
     #[test]
