@@ -4,6 +4,7 @@
 use crate::cluster::Cluster;
 use crate::history::History;
 use crate::topics::LONG;
+use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk};
 use std::os::unix::fs::FileExt;
@@ -33,6 +34,8 @@ pub enum Damage {
     EmptyDisk,
     /// Zeroes the second page of each segment, as a power failure can do.
     LostPage,
+    /// Flips a bit in the first batch of each segment. No start notices that, because the sizes are right.
+    FlippedBit,
     /// Removes the files that say which topic id a partition belongs to.
     NoTopicIds,
 }
@@ -112,6 +115,7 @@ impl Damage {
             match self {
                 Damage::MissingLogs if is_log => fs::remove_file(file)?,
                 Damage::LostPage if is_log => lose_page(&file)?,
+                Damage::FlippedBit if is_log => flip_bit(&file)?,
                 Damage::NoTopicIds if file.ends_with("partition.metadata") => fs::remove_file(file)?,
                 Damage::MissingFiles if file_is_hit => fs::remove_file(file)?,
                 Damage::EmptyFiles if file_is_hit => cut(&file, 0)?,
@@ -178,6 +182,14 @@ fn lose_page(file: &Path) -> io::Result<()> {
     } else {
         Ok(())
     }
+}
+
+fn flip_bit(file: &Path) -> io::Result<()> {
+    let mut bytes = fs::read(file)?;
+    if let Some(byte) = bytes.get_mut(HEADER_SIZE) {
+        *byte ^= 2;
+    }
+    fs::write(file, bytes)
 }
 
 fn cut(file: &Path, length: u64) -> io::Result<()> {

@@ -4,8 +4,9 @@
 use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
+use crate::client::Client;
 use crate::cluster::{CONTROLLER, Cluster, Shape};
-use crate::committers::Committer;
+use crate::committers::{Committer, committed};
 use crate::damage::{Damage, PAGE, lose_changed_page, lose_page_within_tail, take_copy};
 use crate::history::History;
 use crate::readers::read_all;
@@ -31,7 +32,7 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 14] = [
+pub static ALL: [Story; 15] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -51,6 +52,11 @@ pub static ALL: [Story; 14] = [
         name: "lost-page-of-offsets",
         shape: Shape::Alone,
         tell: |stage| Box::pin(lost_page_of_offsets(stage)),
+    },
+    Story {
+        name: "flipped-bit-in-offsets",
+        shape: Shape::Cluster,
+        tell: |stage| Box::pin(flipped_bit_in_offsets(stage)),
     },
     Story {
         name: "copied-compacted-log",
@@ -249,6 +255,30 @@ async fn lost_page_of_offsets(stage: &Stage) {
         stage
             .history
             .wrong("after a power failure the group cannot commit any more");
+    }
+}
+
+/// The only commit of a group is damaged on one replica, which then becomes the coordinator.
+async fn flipped_bit_in_offsets(stage: &Stage) {
+    let group = Committer {
+        group: "group".into(),
+        history: stage.history.clone(),
+    };
+    group.commit_often(1).await;
+    stage.let_lead(1).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    // The first time, the broker finds the damage and steps aside.
+    for _ in 0..2 {
+        stage.let_lead(3).await;
+        sleep(Duration::from_secs(5)).await;
+    }
+    let found = timeout(PATIENCE, committed(&mut Client::new("group", NUMBERS.name), "group")).await;
+    if found != Ok(1) {
+        stage
+            .history
+            .wrong(format_args!("the group has committed 1, but is at {found:?}"));
     }
 }
 

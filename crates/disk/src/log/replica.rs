@@ -433,7 +433,7 @@ impl Log {
         Some(self.doubtful.load(Ordering::Acquire)).filter(|from| *from != i64::MAX)
     }
 
-    /// Marks the log as doubtful from an offset on, for a copy of a log that is doubtful there itself.
+    /// Marks the log as doubtful from an offset on, while it is open.
     pub fn doubt(&self, from: Offset) -> io::Result<()> {
         note_doubt(&self.folder, from)?;
         self.doubtful.store(from, Ordering::Release);

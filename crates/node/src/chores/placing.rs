@@ -8,6 +8,7 @@ use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
 use crate::replication::hosting::Hosting;
 use crate::replication::placements::Placed;
+use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion, directory};
@@ -42,6 +43,7 @@ pub async fn run(
     loop {
         tokio::select! {
             () = hosting.planned.notified() => {}
+            () = hosting.brokers.damage_found.notified() => may_take_long(|| hosting.note_damage()),
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
         let (replicas, stopping) = (hosting.replicas.clone(), stop.clone());

@@ -1,7 +1,7 @@
 //! Reads a partition of an internal topic from beginning to end, to rebuild the state of its coordinator.
 //!
-//! Records that cannot be read are skipped and logged, so that one bad record does not make the whole partition
-//! unavailable.
+//! If the log is damaged and another replica is in sync, that one takes over. Otherwise records that cannot be read are
+//! skipped and logged, so that one bad record does not make the whole partition unavailable.
 
 use crate::replication::partition::Partition;
 use bytes::Bytes;
@@ -81,6 +81,11 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             Err(error) => return Err(format!("{error:?} at offset {next}")),
         }
         if next == before {
+            if partition.step_aside().map_err(|error| error.to_string())? {
+                return Err(format!(
+                    "its log is damaged at offset {before}, so another replica has to lead"
+                ));
+            }
             // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this
             // partition.
             next = log.fence(before).map_err(|error| error.to_string())?;
@@ -88,6 +93,16 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 return Err(format!("no batch at offset {before}"));
             }
             leave_out(partition, before, &format!("its file is damaged up to offset {next}"));
+            // Without their abort markers, pending offsets would be committed by the producer's next transaction.
+            let aborted = log
+                .aborted_transactions(before, next)
+                .map_err(|error| error.to_string())?;
+            for lost in aborted
+                .iter()
+                .filter(|aborted| (before..next).contains(&aborted.last_offset))
+            {
+                apply(lost.last_offset, Event::Ended(lost.producer_id, false));
+            }
         }
     }
     Ok(())

@@ -24,6 +24,8 @@ pub struct Brokers {
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
     pub isr_wanted: Notify,
+    /// Notified when a log has become doubtful while the broker runs.
+    pub damage_found: Notify,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
@@ -38,6 +40,7 @@ impl Brokers {
             longest_lag_ms: AtomicI64::new(i64::MAX),
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
+            damage_found: Notify::new(),
             throttles: Throttles::default(),
             topics: Topics::default(),
         }

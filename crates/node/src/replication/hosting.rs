@@ -149,9 +149,7 @@ impl Hosting {
         report
             .doubtful
             .retain(|(topic_id, index)| image.partition(*topic_id, *index).is_none_or(|known| has_others(known)));
-        if let Err(error) = self.dirs.remember_losses(&report.doubtful) {
-            error!("If this broker ends soon, the next start may not notice that records are missing: {error}");
-        }
+        self.remember_losses(&report.doubtful);
         for warning in &report.warnings {
             warn!("{warning}");
         }
@@ -250,6 +248,26 @@ impl Hosting {
             None => !self.is_there(&topic.name, known.index) && !self.dirs.has_offline_dir(),
         };
         is_unused && known.replicas.contains(&self.node_id)
+    }
+
+    /// Counts the replicas as lacking records whose logs have become doubtful since the start. This writes to the disk.
+    pub fn note_damage(&self) {
+        let doubtful = self
+            .dirs
+            .all()
+            .into_iter()
+            .filter(|hosted| hosted.log.doubtful_from().is_some());
+        let doubtful = doubtful.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
+        let new: Vec<_> = doubtful.filter(|replica| !self.placements.lacks(replica)).collect();
+        self.remember_losses(&new);
+        self.placements.lack(new);
+    }
+
+    /// Adds replicas to the list of losses on the disk (`.ottla_lost`).
+    fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) {
+        if let Err(error) = self.dirs.remember_losses(lost) {
+            error!("If this broker ends soon, the next start may not notice that records are missing: {error}");
+        }
     }
 
     /// Checks for each replica that lacks records whether it may be elected again.

@@ -9,6 +9,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, LogSettings};
+use std::io;
 
 /// The end of an append that is not committed yet. It includes the leader epoch of the last record, because offsets are
 /// reused after a truncation.
@@ -70,6 +71,23 @@ impl Partition {
     /// Whether the partition has enough in-sync replicas for an append with acks=all.
     pub(crate) fn has_enough_in_sync(&self) -> bool {
         self.check_enough_in_sync(&self.held()).is_ok()
+    }
+
+    /// Call this if the log of a leader is damaged. If another replica is in sync, that one will take over, and this
+    /// one will copy the log again. Returns `false` if there is none.
+    pub(crate) fn step_aside(&self) -> io::Result<bool> {
+        let log = {
+            let held = self.held();
+            let leader = held.leader.as_ref();
+            if !leader.is_some_and(|leader| leader.lock().has_followers_in_sync()) {
+                return Ok(false);
+            }
+            held.log.clone()
+        };
+        // All of it, because the damaged part may have had tombstones or markers that other replicas have compacted away.
+        log.doubt(log.log_start())?;
+        self.brokers.damage_found.notify_one();
+        Ok(true)
     }
 
     /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.

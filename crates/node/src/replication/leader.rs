@@ -152,6 +152,11 @@ impl Leader {
         self.followers.iter().any(|follower| follower.id == id)
     }
 
+    /// Whether the ISR has other replicas than the leader.
+    pub(crate) fn has_followers_in_sync(&self) -> bool {
+        self.isr.len() > 1
+    }
+
     /// Whether the replica is in the confirmed ISR. A pending proposal does not count.
     pub(crate) fn is_in_sync(&self, id: NodeId) -> bool {
         self.isr.contains(&id)

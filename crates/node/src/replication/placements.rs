@@ -23,7 +23,7 @@ pub struct Placements {
 struct State {
     /// Log dirs that were not reported yet.
     untold: BTreeMap<Replica, Uuid>,
-    /// The replicas that lost records before this start, until they are complete again.
+    /// The replicas that lost records, until they are complete again.
     lacking: BTreeMap<Replica, Lacking>,
 }
 
@@ -69,7 +69,7 @@ impl Placements {
         self.state.lock().lacking.extend(replicas);
     }
 
-    /// Whether the replica lacked records at the start and has not copied them yet.
+    /// Whether the replica lacked records and has not copied them yet.
     pub fn lacks(&self, replica: &Replica) -> bool {
         self.state.lock().lacking.contains_key(replica)
     }
@@ -107,8 +107,9 @@ impl Placements {
         let Some(loss) = lacking.get_mut(&replica) else {
             return false;
         };
-        // If this replica leads, its records are all that is left.
-        let leads = known.leader == self.node_id;
+        // If this replica leads, its records are all that is left, unless a follower in the ISR has what is damaged here.
+        let steps_aside = known.isr.len() > 1 && own.is_some_and(|log| log.is_doubtful);
+        let leads = known.leader == self.node_id && !steps_aside;
         let has_copied = loss.is_out && known.isr.contains(&self.node_id);
         let is_whole = (leads || has_copied) && own.is_some_and(|log| !log.is_doubtful);
         // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
