@@ -115,8 +115,16 @@ impl Groups {
     }
 
     /// Adds the group's records and timers to the decision, and starts its background tasks. If the records cannot be
-    /// written, it returns an error and does none of this.
+    /// written, it returns an error, and the group stays as it is.
     fn carry(&mut self, turn: &mut Turn<'_>, id: &CompactString, mut changes: Changes) -> Result<(), Refusal> {
+        if !turn.world.is_writable && (!changes.records.is_empty() || changes.downgrade.is_some()) {
+            // A failed append would make the coordinator load again. The member is alive, so its session goes on.
+            let is_renewal =
+                |(timer, due): &(_, Option<_>)| matches!(timer, consumer::Timer::Session(_)) && due.is_some();
+            set_timers(turn, id, changes.timers.into_iter().filter(is_renewal));
+            let error = ErrorCode::CoordinatorNotAvailable;
+            return Err(Refusal::new(error, error.text()));
+        }
         if let Some(downgrade) = changes.downgrade.take() {
             return self.downgrade(turn, id, &downgrade, changes);
         }

@@ -1,4 +1,4 @@
-//! Groups that are too large to be written are refused without a change of state.
+//! Changes of a group that cannot be written are refused without a change of state.
 
 use crate::group::consumer::testing::{Cluster, beat, join};
 use crate::group::testing::{Driver, client};
@@ -138,4 +138,22 @@ fn large_groups_compute_their_target_assignment_in_the_background() {
     }
     assert_eq!(sizes.iter().sum::<usize>(), 200, "{sizes:?}");
     assert!(sizes.iter().all(|size| (1..=2).contains(size)), "{sizes:?}");
+}
+
+#[test]
+fn with_too_few_replicas_in_sync_a_heartbeat_writes_nothing_but_keeps_the_session() {
+    let mut driver = Driver::with(&[("group.consumer.assignment.interval.ms", "0")]);
+    let mut cluster = Cluster::default();
+    let topic = cluster.topic("foo", 1);
+    driver.world.image = Arc::new(cluster.image());
+    let epoch = send(&mut driver, join("a", &["foo"])).member_epoch;
+    cluster.partition(topic, 1, &[1]);
+    (driver.world.image, driver.world.is_writable) = (Arc::new(cluster.image()), false);
+    for _ in 0..10 {
+        let refused = send(&mut driver, beat("a", epoch));
+        assert_eq!(refused.error_code, ErrorCode::CoordinatorNotAvailable.code());
+        driver.sleep(20_000);
+    }
+    driver.world.is_writable = true;
+    assert_eq!(given(&send(&mut driver, beat("a", epoch))), Some(2));
 }
