@@ -70,7 +70,12 @@ impl Transactions {
     }
 
     /// Stores the outcome of a transaction, and passes its marker to the messenger if that is waiting for one.
-    fn prepare(&mut self, turn: &mut Turn<'_>, id: &CompactString, next: Transaction) -> Result<(), ErrorCode> {
+    pub(in crate::transaction) fn prepare(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &CompactString,
+        next: Transaction,
+    ) -> Result<(), ErrorCode> {
         // A transaction without partitions needs no markers.
         let is_complete = next.partitions.is_empty();
         let marker = (!is_complete && self.messenger.is_some()).then(|| marker(id, &next));

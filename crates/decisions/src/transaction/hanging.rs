@@ -7,10 +7,11 @@
 //! such a failure the broker asks the coordinator for the `Fate` of each open transaction, and writes the marker again.
 
 use crate::transaction::state::TransactionStatus;
-use crate::transaction::transaction::Transaction;
+use crate::transaction::transaction::{NO_EPOCH, Transaction};
+use crate::transaction::turn::Turn;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
 use compact_str::CompactString;
-use ottla_base::types::{NO_TIMESTAMP, PartitionId, ProducerEpoch, Timestamp};
+use ottla_base::types::{ErrorCode, NO_TIMESTAMP, PartitionId, ProducerEpoch, Timestamp};
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
@@ -224,6 +225,24 @@ impl Transactions {
         let is_told = endings.is_some_and(|endings| endings.since <= producer.epoch);
         if is_told { ended(false) } else { Fate::Unclear }
     }
+
+    /// Fences a producer that wrote with this epoch, if this coordinator knows it. Its transaction was aborted in some
+    /// partitions, so it must not go on and commit the rest.
+    pub(in crate::transaction) fn fence(&mut self, turn: &mut Turn<'_>, producer: Producer) -> Result<(), ErrorCode> {
+        // With the epoch of the abort marker, the producer's EndTxn would look like the repetition of a successful one.
+        let epoch = producer.epoch.saturating_add(2);
+        let is_it = |known: &Transaction| known.producer.id == producer.id && known.producer.epoch <= producer.epoch;
+        let Some((id, known)) = self.known.iter().find(|(_, known)| is_it(known)) else {
+            return Ok(());
+        };
+        let (id, mut fenced) = (id.clone(), known.clone());
+        (fenced.producer.epoch, fenced.last_epoch) = (epoch, NO_EPOCH);
+        if fenced.state == TransactionStatus::Ongoing {
+            let aborted = fenced.aborted(turn.version(), None, turn.now());
+            return self.prepare(turn, &id, aborted);
+        }
+        turn.write(&id, fenced, false)
+    }
 }
 
 #[cfg(test)]
@@ -419,6 +438,29 @@ mod tests {
         assert_eq!(fate(&mut driver, producer, 0, Some(started + 10)), Fate::Unknown);
         let committed = Fate::Ended { commit: true, epoch: 0 };
         assert_eq!(fate(&mut driver, producer, 0, Some(started)), committed);
+    }
+
+    #[test]
+    fn a_producer_whose_transaction_was_aborted_without_its_coordinator_cannot_commit_the_rest() {
+        for version in [SHARED_EPOCH, OWN_EPOCHS] {
+            for state in ["CompleteCommit", "Ongoing", "PrepareCommit"] {
+                let mut driver = Driver::new();
+                let mut producer = driver.begin("x", None).unwrap();
+                driver.add("x", producer, &[0], version);
+                if state != "Ongoing" {
+                    producer = driver.end("x", producer, true, version).unwrap();
+                }
+                if state == "CompleteCommit" {
+                    driver.settle();
+                }
+                assert_eq!(driver.state("x"), state);
+                driver.run(Command::Fence(producer));
+                driver.settle();
+                assert_eq!(driver.add("x", producer, &[1], version), ErrorCode::ProducerFenced);
+                assert_eq!(driver.end("x", producer, true, version), Err(ErrorCode::ProducerFenced));
+                assert!(driver.begin("x", None).unwrap().epoch > producer.epoch + 1, "{state}");
+            }
+        }
     }
 
     #[test]

@@ -50,6 +50,8 @@ pub enum Command {
     List(Arc<Filter>, CompactString),
     /// Asks for the outcome of a transaction that is still open in a partition.
     Fate(Unended),
+    /// Fences a producer whose transaction was aborted in a partition without its coordinator.
+    Fence(Producer),
     /// Asks for markers to send, and is answered as soon as there are any. The first request of a round returns all
     /// unconfirmed markers, including those that were returned in the previous round. A coordinator that has not
     /// received the first request of a round refuses the later ones.

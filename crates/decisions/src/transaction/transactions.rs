@@ -114,6 +114,7 @@ impl Machine for Transactions {
             Command::Describe(id) => Some(Reply::Described(self.describe(id))),
             Command::List(filter, from) => Some(Reply::Listed(self.list(turn, &filter, &from))),
             Command::Fate(unended) => Some(Reply::Fate(self.fate(&unended))),
+            Command::Fence(producer) => Some(self.fence(turn, producer).map_or_else(Reply::Refused, |()| Reply::Done)),
             // Markers of the previous round may still be in flight. If they were sent again in the same round, the
             // second copy could end the producer's next transaction.
             Command::Due { round, is_first: false } if round != self.round => {
@@ -139,6 +140,8 @@ impl Machine for Transactions {
             Command::Begin(_) | Command::End(_) | Command::MarkersWritten(_) => true,
             Command::AddPartitions(request, _) => !request.verify_only,
             Command::Describe(_) | Command::List(..) | Command::Fate(..) | Command::Due { .. } => false,
+            // It is sent to all coordinators, and only one of them writes.
+            Command::Fence(_) => false,
         }
     }
 

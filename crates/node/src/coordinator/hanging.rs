@@ -5,7 +5,7 @@
 //! starts after a power failure or with damaged files.
 //!
 //! For each of them, the transaction coordinators on this broker are asked how it has ended, and the marker is written
-//! again. A transaction that no coordinator knows is aborted.
+//! again. A transaction that no coordinator knows is aborted, and its producer is fenced.
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -46,6 +46,8 @@ pub struct Hanging {
 enum Look {
     /// The transaction has ended, or the check has ended it.
     Over,
+    /// No coordinator knew it, so the check has aborted it. Its producer may still be running.
+    Abandoned(Producer),
     /// Its coordinator or another broker will end it.
     Pending,
     /// The partition has no leader yet, or its coordinator is still loading.
@@ -115,17 +117,29 @@ impl Hanging {
     /// which no check came too early.
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Log>]) {
         let mut pause = FIRST_PAUSE;
-        let began = Instant::now();
-        while !open.is_empty() {
+        let (began, mut to_fence) = (Instant::now(), Vec::new());
+        loop {
             let (mut left, mut is_early) = (Vec::new(), false);
             for transaction in open {
                 let look = self.look_at(&transaction).await;
                 is_early |= look == Look::TooEarly;
-                if look != Look::Over {
-                    left.push(transaction);
+                match look {
+                    Look::Over => {}
+                    Look::Abandoned(producer) => to_fence.push(producer),
+                    Look::Pending | Look::TooEarly => left.push(transaction),
                 }
             }
             open = left;
+            // Only after the round, because a coordinator can tell less about a producer once it has fenced it.
+            while (!is_early || began.elapsed() >= LONGEST_HOLD)
+                && let Some(producer) = to_fence.pop()
+            {
+                if !self.transactions.fence(producer).await {
+                    to_fence.push(producer);
+                    is_early = true;
+                    break;
+                }
+            }
             if is_early && began.elapsed() < LONGEST_HOLD {
                 sleep(FIRST_PAUSE).await;
                 continue;
@@ -174,10 +188,10 @@ impl Hanging {
             began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
-        let (commit, epoch) = match self.transactions.fate(&image, &unended).await {
+        let fate = self.transactions.fate(&image, &unended).await;
+        let (commit, epoch) = match fate {
             Ok(Fate::Ended { commit, epoch }) => (commit, epoch),
-            // No coordinator knows the transaction, but its producer may still write to other partitions. The higher
-            // epoch fences it in this one, so that it aborts the whole transaction instead of committing a part.
+            // The higher epoch fences the producer in this partition.
             Ok(Fate::Unknown) => (false, producer.epoch.saturating_add(1)),
             Ok(Fate::Pending | Fate::Unclear) => return Look::Pending,
             Err(ErrorCode::CoordinatorLoadInProgress) => return Look::TooEarly,
@@ -194,7 +208,10 @@ impl Hanging {
             open.first_offset,
             if commit { "committed" } else { "aborted" }
         );
-        Look::Over
+        match fate {
+            Ok(Fate::Unknown) => Look::Abandoned(unended.producer),
+            _ => Look::Over,
+        }
     }
 
     /// Writes the marker that was lost. In `__consumer_offsets` it goes through the group coordinator, which has to
