@@ -112,9 +112,11 @@ impl Loaded {
     pub fn open(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Loaded, StoreError> {
         let folder = place.folder.clone();
         std::fs::create_dir_all(&folder)?;
-        let snapshots = snapshots::find(&folder)?;
+        let mut snapshots = snapshots::find(&folder)?;
         let mut warnings = Vec::new();
         let (cluster, latest) = latest_snapshot(&folder, &snapshots, &mut warnings);
+        // The newer ones cannot be read. They must not be served, and the log before them is still needed.
+        snapshots.retain(|id| Some(*id) <= latest);
         let oldest = snapshots.first().copied();
         let log = open_log(place, &settings, SnapshotSpan { oldest, latest }, now, &mut warnings)?;
         Ok(Loaded {

@@ -196,6 +196,22 @@ fn if_a_snapshot_is_unreadable_the_previous_one_is_used() {
 }
 
 #[test]
+fn if_the_only_snapshot_is_unreadable_the_whole_log_is_used() {
+    let folder = Folder::formatted();
+    let (store, mut replay) = led(&folder);
+    write(&store, &mut replay, topic(1));
+    store.take_snapshot(replay.image(), NOW, NOW).unwrap();
+    let path = folder.metadata().join(store.latest_snapshot().unwrap().file_name());
+    drop(store);
+    snapshots::remove(&folder.metadata(), SnapshotId::FORMATTED).unwrap();
+    std::fs::remove_file(&path).unwrap();
+    std::fs::write(&path, b"noise").unwrap();
+    let opened = folder.open().unwrap();
+    assert_eq!(opened.replay.image(), replay.image());
+    assert_eq!(opened.store.latest_snapshot(), None, "it is not served to followers");
+}
+
+#[test]
 fn a_kraft_version_upgrade_takes_effect_at_its_offset() {
     let folder = Folder::formatted_for(None);
     let place = LogLocation::alone(folder.metadata(), TOPIC, 0, Uuid::ONE);
