@@ -32,7 +32,7 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 15] = [
+pub static ALL: [Story; 16] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -87,6 +87,11 @@ pub static ALL: [Story; 15] = [
         name: "transaction-left-alone",
         shape: Shape::Cluster,
         tell: |stage| Box::pin(transaction_left_alone(stage)),
+    },
+    Story {
+        name: "marker-for-a-dead-machine",
+        shape: Shape::Cluster,
+        tell: |stage| Box::pin(marker_for_a_dead_machine(stage)),
     },
     Story {
         name: "early-coordinator",
@@ -368,6 +373,29 @@ async fn transaction_left_alone(stage: &Stage) {
     for partition in PARTS.all_partitions() {
         stage.judge(partition).await;
     }
+}
+
+/// The leader of a partition stops answering just before a coordinator on another broker sends it markers.
+async fn marker_for_a_dead_machine(stage: &Stage) {
+    for number in 0..6 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(3)).await;
+    }
+    sleep(Duration::from_secs(1)).await;
+    for other in [1, 2, CONTROLLER] {
+        net::cut(other, 3);
+    }
+    sleep(Duration::from_secs(10)).await;
+    for partition in PARTS.all_partitions() {
+        if timeout(Duration::from_secs(5), read_all(partition, &stage.history))
+            .await
+            .is_err()
+        {
+            stage
+                .history
+                .wrong(format_args!("{partition} still waits for a marker"));
+        }
+    }
+    net::mend_all();
 }
 
 /// A transaction coordinator loses its last records in a power failure, and is back before the controller has noticed.

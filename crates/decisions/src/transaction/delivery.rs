@@ -186,6 +186,10 @@ impl Delivery {
     pub fn answered(&mut self, broker: NodeId, parcels: Vec<Parcel>, answer: Option<WriteTxnMarkersResponse>) {
         if let Some(line) = self.lines.get_mut(&broker) {
             line.is_being_told = false;
+            // The broker may be dead, so the markers that waited for it look for their leaders again, too.
+            if answer.is_none() {
+                self.later.extend(line.waiting.drain(..));
+            }
         }
         let errors = answer.map(errors_of).unwrap_or_default();
         for parcel in parcels {
