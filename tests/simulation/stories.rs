@@ -32,7 +32,7 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 16] = [
+pub static ALL: [Story; 17] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -112,6 +112,11 @@ pub static ALL: [Story; 16] = [
         name: "lost-transaction",
         shape: Shape::Alone,
         tell: |stage| Box::pin(lost_transaction(stage)),
+    },
+    Story {
+        name: "transaction-lost-after-a-clean-stop",
+        shape: Shape::Alone,
+        tell: |stage| Box::pin(transaction_lost_after_a_clean_stop(stage)),
     },
 ];
 
@@ -469,6 +474,19 @@ async fn lost_marker(stage: &Stage) {
 async fn lost_transaction(stage: &Stage) {
     desert(stage, Duration::from_secs(600)).await;
     lose(stage, Damage::MissingPartitions, "__transaction_state").await;
+}
+
+/// The same after a clean stop, so that the partition with the open transaction has no reason to doubt its markers.
+async fn transaction_lost_after_a_clean_stop(stage: &Stage) {
+    for number in 0..3 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(600)).await;
+    }
+    stage.cluster.stop(1).await;
+    stage.damage(Damage::MissingLogs, 1, "__transaction_state");
+    stage.cluster.start(1);
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+    }
 }
 
 /// Begins a transaction and abandons it.

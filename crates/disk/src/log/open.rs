@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// What checkpoints and metadata say about a log before it is opened.
 #[derive(Clone, Copy, Debug)]
@@ -100,9 +101,13 @@ impl Log {
         opening.note_strange(&inventory);
         opening.recall_doubt()?;
         opening.identity(inventory.segments.is_empty())?;
+        let has_shrunk = opening.has_shrunk(inventory.bytes());
         let beginning = opening.begin(inventory)?;
         let report = opening.report;
-        Ok((Log::begin(place, folder, beginning), report))
+        let log = Log::begin(place, folder, beginning);
+        log.has_lost_records
+            .store(has_shrunk || report.lost_from.is_some(), Ordering::Release);
+        Ok((log, report))
     }
 
     /// Lists the producer snapshots. Unlike `Inventory::take` it changes nothing, because in an open log the

@@ -11,6 +11,7 @@ use ottla_base::types::{ErrorCode, Offset};
 use ottla_schema::file_range::FileRange;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Result of a read: at least one complete batch, or nothing. If there are several batches, the last one may be
 /// incomplete.
@@ -178,6 +179,7 @@ impl Log {
     /// Skips damage at `offset`, for readers that can do without the lost records. Everything below `offset` must be
     /// readable. The damage is marked as if recovery had found it. Returns the offset at which to continue.
     pub fn fence(&self, offset: Offset) -> io::Result<Offset> {
+        self.has_lost_records.store(true, Ordering::Release);
         let segments = self.segments();
         let index = segment_of(&segments, offset);
         let until = segments

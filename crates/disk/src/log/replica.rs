@@ -122,6 +122,8 @@ pub struct Log {
     /// markers.
     holds_transactions: AtomicBool,
     may_lack_markers: bool,
+    /// Whether missing or damaged records were found, at the start or since.
+    pub(super) has_lost_records: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
     /// is being copied to another log dir, the copy must be truncated, too.
     cut_at: AtomicI64,
@@ -274,6 +276,7 @@ impl Log {
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
             holds_transactions: AtomicBool::new(false),
             may_lack_markers: from.may_lack_markers,
+            has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
             recovery_point: AtomicI64::new(from.recovery_point),
             last_flush: AtomicI64::new(from.now),
@@ -431,6 +434,12 @@ impl Log {
     /// there on.
     pub fn doubtful_from(&self) -> Option<Offset> {
         Some(self.doubtful.load(Ordering::Acquire)).filter(|from| *from != i64::MAX)
+    }
+
+    /// Whether missing or damaged records were found, at the start or since. Unlike `doubtful_from`, this also holds for
+    /// a partition with one replica.
+    pub fn has_lost_records(&self) -> bool {
+        self.has_lost_records.load(Ordering::Acquire)
     }
 
     /// Marks the log as doubtful from an offset on, while it is open.

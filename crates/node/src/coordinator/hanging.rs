@@ -50,7 +50,7 @@ enum Look {
     Abandoned(Producer),
     /// Its coordinator or another broker will end it.
     Pending,
-    /// The partition has no leader yet, or its coordinator is still loading.
+    /// The partition has no leader yet or takes no marker yet, or its coordinator is still loading.
     TooEarly,
 }
 
@@ -63,6 +63,8 @@ struct Open {
     first_offset: Offset,
     /// Last offset that the producer had written when the broker started.
     last_offset: Offset,
+    /// Whether its partition may have lost markers. If not, it can hang only if a coordinator has lost records.
+    may_lack_marker: bool,
 }
 
 /// The transactions that were open when the broker started.
@@ -94,15 +96,32 @@ impl Hanging {
     /// marker was lost. Call this once the logs are open, before producers are served.
     pub fn find(self) -> OpenTransactions {
         let partitions = self.replicas.all();
-        let open: Vec<Open> = partitions.iter().flat_map(|partition| open_in(partition)).collect();
+        let mut open: Vec<Open> = partitions.iter().flat_map(|partition| open_in(partition)).collect();
+        // A coordinator may find damage only while it loads. With other replicas, it loses nothing by that.
+        if self.unreplicated_coordinators().is_empty() {
+            open.retain(|open| open.may_lack_marker);
+        }
         self.logs_of(&open).for_each(|log| log.hold_transactions(true));
         self.transactions.hold_back(!open.is_empty());
         OpenTransactions { hanging: self, open }
     }
 
+    /// The partitions of `__transaction_state` whose only replica is on this broker.
+    fn unreplicated_coordinators(&self) -> Vec<Arc<Partition>> {
+        let image = self.published.image();
+        let Some(topic) = image.topic(self.transactions.topic()) else {
+            return Vec::new();
+        };
+        let alone = topic.partitions().iter().filter(|known| known.replicas.len() == 1);
+        alone
+            .filter_map(|known| self.replicas.get(topic.id, known.index))
+            .collect()
+    }
+
     fn logs_of(&self, open: &[Open]) -> impl Iterator<Item = Arc<Log>> {
         let partitions = open
             .iter()
+            .filter(|open| open.may_lack_marker)
             .filter_map(|open| self.replicas.get(open.topic_id, open.index));
         partitions.map(|partition| partition.log())
     }
@@ -170,7 +189,8 @@ impl Hanging {
         let known = image.partition(open.topic_id, open.index);
         if !partition.role().leads {
             let node = self.transactions.node_id();
-            let leads_soon = known.is_some_and(|known| known.leader == node || known.replicas == [node]);
+            let leads_soon =
+                known.is_some_and(|known| known.leader == node || (!known.has_leader() && open.may_lack_marker));
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
         let is_only_here = known.is_some_and(|known| known.replicas.len() == 1);
@@ -189,16 +209,19 @@ impl Hanging {
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
         let fate = self.transactions.fate(&image, &unended).await;
+        let has_lost = |coordinator: &Arc<Partition>| coordinator.log().has_lost_records();
+        let can_hang = open.may_lack_marker || self.unreplicated_coordinators().iter().any(has_lost);
         let (commit, epoch) = match fate {
+            Err(ErrorCode::CoordinatorLoadInProgress) => return Look::TooEarly,
+            _ if !can_hang => return Look::Over,
             Ok(Fate::Ended { commit, epoch }) => (commit, epoch),
             // The higher epoch fences the producer in this partition.
             Ok(Fate::Unknown) => (false, producer.epoch.saturating_add(1)),
-            Ok(Fate::Pending | Fate::Unclear) => return Look::Pending,
-            Err(ErrorCode::CoordinatorLoadInProgress) => return Look::TooEarly,
-            Err(_) => return Look::Pending,
+            Ok(Fate::Pending | Fate::Unclear) | Err(_) => return Look::Pending,
         };
+        // The group coordinator may still be loading, or too few replicas may be in sync.
         if self.end(&partition, &producer, commit, epoch).is_err() {
-            return Look::Pending;
+            return Look::TooEarly;
         }
         warn!(
             "{}-{}: the end of the transaction that producer {} began at offset {} was lost; it is {} now",
@@ -240,12 +263,9 @@ impl Hanging {
     }
 }
 
-/// The open transactions of a partition; none if its log cannot have lost a marker.
+/// The open transactions of a partition.
 fn open_in(partition: &Partition) -> Vec<Open> {
     let log = partition.log();
-    if !log.may_lack_markers() {
-        return Vec::new();
-    }
     let open = log
         .ongoing_transactions()
         .into_iter()
@@ -255,6 +275,7 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             producer_id,
             first_offset,
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
+            may_lack_marker: log.may_lack_markers(),
         });
     open.collect()
 }
