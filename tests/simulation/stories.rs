@@ -382,10 +382,10 @@ async fn transaction_left_alone(stage: &Stage) {
 
 /// The leader of a partition stops answering just before a coordinator on another broker sends it markers.
 async fn marker_for_a_dead_machine(stage: &Stage) {
-    for number in 0..6 {
-        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(3)).await;
+    // Enough of them to reach every coordinator and partition. The last ones time out before broker 3 is fenced.
+    for number in 0..30 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(2)).await;
     }
-    sleep(Duration::from_secs(1)).await;
     for other in [1, 2, CONTROLLER] {
         net::cut(other, 3);
     }
