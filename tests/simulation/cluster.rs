@@ -1,6 +1,7 @@
 //! The simulated cluster: a controller and three brokers on separate hosts, or one combined node.
 
 use crate::history::History;
+use crate::log_dirs;
 use crate::replicas::flushed_end;
 use crate::topics::{PARTS, all_partitions};
 use ottla::cli;
@@ -10,7 +11,7 @@ use ottla_node::broker;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -124,7 +125,6 @@ const OF_ONE: &[(&str, &str)] = &[
 
 /// All nodes of the simulated cluster.
 pub struct Cluster {
-    folder: PathBuf,
     history: Arc<History>,
     /// Log level of the nodes; `None` for the default.
     log: Option<LevelFilter>,
@@ -145,7 +145,8 @@ impl Process {
     }
 }
 
-fn arguments(node: HostId, folder: &Path) -> Vec<(String, String)> {
+fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
+    let dirs: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     let (role, listeners) = match node {
         _ if is_alone() => (
             "broker,controller",
@@ -158,7 +159,7 @@ fn arguments(node: HostId, folder: &Path) -> Vec<(String, String)> {
         ("process.roles", role.to_owned()),
         ("node.id", node.to_string()),
         ("listeners", listeners),
-        ("log.dirs", folder.join(node.to_string()).display().to_string()),
+        ("log.dirs", dirs.join(",")),
     ];
     let of_shape = if is_alone() { OF_ONE } else { OF_CLUSTERS };
     let shared = SETTINGS
@@ -171,30 +172,35 @@ fn arguments(node: HostId, folder: &Path) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Formats the empty folder of a node, as an administrator would.
-fn format(node: HostId, folder: &Path) {
-    let settings = arguments(node, folder);
+/// Formats those of these log dirs that are empty, as an administrator would.
+fn format(node: HostId, dirs: &[PathBuf]) {
+    let is_empty = |dir: &&PathBuf| !dir.join("meta.properties").exists();
+    let empty: Vec<&PathBuf> = dirs.iter().filter(is_empty).collect();
+    let settings = arguments(node, dirs);
     let lines: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let file = folder.join(format!("{node}.properties"));
+    let file = format!("{node}.properties");
     std::fs::write(&file, lines.join("\n")).expect("a file");
     let voters = match node {
         CONTROLLER => "--standalone",
         _ if is_alone() => "--standalone",
         _ => "--no-initial-controllers",
     };
-    let file = file.display().to_string();
-    let words = ["ottla", "storage", "format", "-t", CLUSTER_ID, voters, "-c", &file];
+    let words = [
+        "ottla", "storage", "format", "-t", CLUSTER_ID, voters, "-g", "-c", &file,
+    ];
     // The output is not needed. If formatting failed, the node does not start.
     let _ = cli::parse(words.into_iter().map(Into::into));
-    disk::flush_all(&folder.join(node.to_string())).expect("the folder that was just made");
+    for dir in empty {
+        let flushed = disk::flush_all(dir).and_then(|()| log_dirs::keep_names(dir));
+        flushed.expect("the folder that was just made");
+    }
 }
 
 impl Cluster {
     /// Formats the folders of all nodes. Nothing is started yet.
-    pub fn new(folder: PathBuf, history: Arc<History>, log: Option<LevelFilter>) -> Cluster {
-        nodes().iter().for_each(|node| format(*node, &folder));
+    pub fn new(history: Arc<History>, log: Option<LevelFilter>) -> Cluster {
+        nodes().iter().for_each(|node| format(*node, &log_dirs::all(*node)));
         Cluster {
-            folder,
             history,
             log,
             running: Mutex::default(),
@@ -202,13 +208,13 @@ impl Cluster {
         }
     }
 
-    /// Formats the empty disk of a node.
+    /// Formats the empty disks of a node.
     pub fn format(&self, node: HostId) {
-        format(node, &self.folder);
+        format(node, &log_dirs::working(node));
     }
 
     pub fn folder(&self, node: HostId) -> PathBuf {
-        self.folder.join(node.to_string())
+        log_dirs::of_host(node)
     }
 
     pub fn is_running(&self, node: HostId) -> bool {
@@ -225,7 +231,7 @@ impl Cluster {
         if self.is_running(node) {
             return;
         }
-        let settings = arguments(node, &self.folder);
+        let settings = arguments(node, &log_dirs::configured(node));
         let words = settings
             .iter()
             .flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")]);
@@ -270,7 +276,11 @@ impl Cluster {
         if is_alone() {
             // On a single node, unflushed records have no other copy.
             for partition in all_partitions() {
-                let end = flushed_end(&self.folder(node).join(partition.to_string()));
+                let folders = log_dirs::folders_of(node, &partition.to_string());
+                // The copy of a log that moves counts only once its final name is flushed.
+                let counts = |folder: &&PathBuf| folders.len() == 1 || disk::has_flushed_name(folder);
+                let ends = folders.iter().filter(counts).map(|folder| flushed_end(folder));
+                let end = ends.max().unwrap_or(0);
                 self.history.note(format_args!("{partition} was flushed up to {end}"));
                 // A transaction counts only with its marker, which may be at any later offset, so every record of this
                 // topic may be lost.

@@ -3,6 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::history::History;
+use crate::log_dirs;
 use crate::topics::LONG;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
@@ -57,7 +58,7 @@ impl Damage {
         ALL[chance::below(ALL.len() as u64) as usize]
     }
 
-    /// Damages about half of the partitions of a node that is stopped.
+    /// Damages about half of the partitions in one log dir of a node that is stopped.
     pub fn happen(self, cluster: &Cluster, node: HostId, history: &History) -> io::Result<()> {
         self.happen_to(|_| chance::once_in(2), cluster, node, history)
     }
@@ -69,18 +70,19 @@ impl Damage {
         node: HostId,
         history: &History,
     ) -> io::Result<()> {
-        let (folder, copy) = (cluster.folder(node), copy_of(cluster, node));
+        let folder = log_dirs::any(&log_dirs::working(node)).ok_or(io::ErrorKind::NotFound)?;
+        let copy = copy_of(&folder);
         let partitions = partitions_in(&folder)?;
         let name = |path: &PathBuf| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let hit: Vec<&PathBuf> = partitions.iter().filter(|path| is_hit(&name(path))).collect();
         match self {
             Damage::EmptyDisk => {
-                fs::remove_dir_all(&folder)?;
+                log_dirs::empty(&folder)?;
                 cluster.format(node);
             }
             // A copy that has only just begun is no folder of a node yet.
             Damage::OldFolder if copy.join("meta.properties").exists() => {
-                fs::remove_dir_all(&folder)?;
+                log_dirs::empty(&folder)?;
                 copy_folder(&copy, &folder)?;
             }
             Damage::OldFolder => {}
@@ -91,7 +93,8 @@ impl Damage {
             }
         }
         let names: Vec<_> = hit.into_iter().map(name).collect();
-        history.fault(format_args!("the disk of {node} has {self:?}: {}", names.join(" ")));
+        let dir = log_dirs::name(&folder);
+        history.fault(format_args!("the disk {dir} has {self:?}: {}", names.join(" ")));
         disk::flush_all(&folder)
     }
 
@@ -213,8 +216,8 @@ fn partitions_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(sorted(folder)?.into_iter().filter(is_partition).collect())
 }
 
-fn copy_of(cluster: &Cluster, node: HostId) -> PathBuf {
-    cluster.folder(node).with_extension("copy")
+fn copy_of(dir: &Path) -> PathBuf {
+    format!("{}.copy", log_dirs::name(dir)).into()
 }
 
 fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
@@ -230,12 +233,19 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies the whole folder of a node file by file while it runs, so the copy is not consistent.
-pub async fn take_copy(cluster: &Cluster, node: HostId) -> io::Result<()> {
-    let (folder, copy) = (cluster.folder(node), copy_of(cluster, node));
+/// Copies the log dirs of a node file by file while it runs, so the copy is not consistent.
+pub async fn take_copy(node: HostId) -> io::Result<()> {
+    for dir in log_dirs::working(node) {
+        copy_slowly(&dir).await?;
+    }
+    Ok(())
+}
+
+async fn copy_slowly(folder: &Path) -> io::Result<()> {
+    let copy = copy_of(folder);
     let _ = fs::remove_dir_all(&copy);
     fs::create_dir_all(&copy)?;
-    for path in sorted(&folder)? {
+    for path in sorted(folder)? {
         let target = copy.join(path.file_name().unwrap_or_default());
         // Files that are renamed or removed during the copy are skipped.
         let _ = if path.is_dir() {

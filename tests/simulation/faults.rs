@@ -4,8 +4,12 @@ use crate::admins::Admin;
 use crate::cluster::{CONTROLLER, Cluster, brokers, is_alone, nodes};
 use crate::damage::{Damage, take_copy};
 use crate::history::History;
+use crate::log_dirs;
+use crate::movers::Mover;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, hosts, net};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,9 +28,11 @@ enum Kind {
     ReturnAlone,
     Damage,
     FullDisk,
+    FailedDir,
+    ChangedDisk,
 }
 
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 12] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -37,16 +43,23 @@ const KINDS: [Kind; 10] = [
     Kind::ReturnAlone,
     Kind::Damage,
     Kind::FullDisk,
+    Kind::FailedDir,
+    Kind::ChangedDisk,
 ];
 
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
 fn some_kinds() -> Vec<Kind> {
-    let needs_others = [Kind::ReturnAlone, Kind::Damage];
+    let needs_others = [Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
+    let needs_dirs = [Kind::FailedDir, Kind::ChangedDisk];
     let possible = KINDS
         .into_iter()
-        .filter(|kind| !is_alone() || !needs_others.contains(kind));
+        .filter(|kind| !is_alone() || !needs_others.contains(kind))
+        .filter(|kind| log_dirs::are_several() || !needs_dirs.contains(kind));
     let mut kinds: Vec<Kind> = possible.filter(|_| chance::once_in(2)).collect();
+    // Only a part of the runs has several log dirs, so these faults are more frequent in them.
+    let of_dirs: Vec<Kind> = needs_dirs.into_iter().filter(|kind| kinds.contains(kind)).collect();
+    kinds.extend(of_dirs);
     if kinds.is_empty() {
         kinds.push(Kind::Death);
     }
@@ -57,8 +70,8 @@ fn some_kinds() -> Vec<Kind> {
 pub struct Faults {
     pub cluster: Arc<Cluster>,
     pub history: Arc<History>,
-    /// The only broker whose power may fail. Records are acknowledged once two brokers have them in the page cache, so
-    /// they would be lost if both lost power.
+    /// The only broker whose power or disks may fail. Records are acknowledged once two brokers have them in the page
+    /// cache, so they would be lost if both lost power.
     pub weak: HostId,
 }
 
@@ -109,6 +122,10 @@ impl Faults {
             Kind::ReturnAlone => self.come_back_alone().await,
             Kind::Damage => self.damage(self.weak).await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
+            Kind::FailedDir | Kind::ChangedDisk => {
+                let done = self.fail_dir(self.weak, kind).await;
+                done.expect("the folders of a log dir");
+            }
         }
     }
 
@@ -146,21 +163,116 @@ impl Faults {
     async fn damage(&self, node: HostId) {
         let cluster = &self.cluster;
         if chance::once_in(3) {
-            let copied = take_copy(cluster, node).await;
+            let copied = take_copy(node).await;
             return self.history.note(format_args!("{node} was copied: {copied:?}"));
         }
-        if chance::once_in(2) {
-            cluster.stop(node).await
-        } else {
-            cluster.kill(node).await
-        }
-        // Damage is only allowed if other replicas have all records.
-        let others = others_in_sync(node, self.history.clone());
-        if timeout(Duration::from_secs(5), others).await.is_ok() && !cluster.is_running(node) {
+        self.halt(node).await;
+        if self.may_lose_records(node).await {
             let done = Damage::any().happen(cluster, node, &self.history);
             done.expect("the folder of a node that does not run");
         }
         self.back(node).await;
+    }
+
+    /// Stops a node cleanly or kills it.
+    async fn halt(&self, node: HostId) {
+        if chance::once_in(2) {
+            self.history.note(format_args!("{node} is asked to stop"));
+            self.cluster.stop(node).await;
+        } else {
+            self.history.note(format_args!("{node} is killed"));
+            self.cluster.kill(node).await;
+        }
+    }
+
+    /// Whether a node is stopped, and other replicas have all its records.
+    async fn may_lose_records(&self, node: HostId) -> bool {
+        let others = others_in_sync(node, self.history.clone());
+        timeout(Duration::from_secs(5), others).await.is_ok() && !self.cluster.is_running(node)
+    }
+
+    /// Lets a log dir fail, often in the middle of moves. The broker may restart without it.
+    async fn fail_dir(&self, node: HostId, kind: Kind) -> io::Result<()> {
+        if chance::once_in(2) {
+            Mover::new(self.history.clone()).move_some(node, 2).await;
+            sleep(up_to(500)).await;
+        }
+        // The first log dir holds the metadata log, and a broker ends without that.
+        let Some(dir) = log_dirs::any(log_dirs::working(node).get(1..).unwrap_or_default()) else {
+            return Ok(());
+        };
+        self.history.fault(format_args!("{} fails", log_dirs::name(&dir)));
+        log_dirs::fail(&dir)?;
+        if chance::once_in(2) {
+            sleep(up_to(2_000)).await;
+            self.halt(node).await;
+            self.cluster.start(node);
+        }
+        sleep(up_to(8_000)).await;
+        match kind {
+            Kind::ChangedDisk => self.change_disk(node, &dir).await,
+            _ => self.repair(node, &dir).await,
+        }
+    }
+
+    /// Puts a disk back with its old content, and restarts its broker, which does not use it before.
+    async fn repair(&self, node: HostId, dir: &Path) -> io::Result<()> {
+        let name = log_dirs::name(dir);
+        if chance::once_in(3) {
+            self.history.fault(format_args!("{name} works again"));
+            log_dirs::put_back(dir)?;
+            sleep(up_to(2_000)).await;
+            self.halt(node).await;
+        } else {
+            self.halt(node).await;
+            while self.cluster.is_running(node) {
+                self.cluster.kill(node).await;
+            }
+            self.history.fault(format_args!("{name} is put back"));
+            log_dirs::put_back(dir)?;
+            if !is_alone() && chance::once_in(2) {
+                self.history.fault(format_args!("{name} has lost unflushed data"));
+                disk::remount(dir)?;
+            }
+        }
+        self.back(node).await;
+        Ok(())
+    }
+
+    /// Replaces a disk that has failed with an empty one, or lets the broker run without it for a while. Sometimes all
+    /// brokers stop for that, in such an order that this one is still an eligible leader, and it is the first to return.
+    async fn change_disk(&self, node: HostId, dir: &Path) -> io::Result<()> {
+        let name = log_dirs::name(dir);
+        let all_stop = chance::once_in(2);
+        let others = brokers().iter().filter(|other| all_stop && **other != node);
+        let others: Vec<HostId> = others.copied().collect();
+        if let Some(first) = others.first() {
+            self.halt(*first).await;
+        }
+        self.halt(node).await;
+        let mut is_replaced = false;
+        if self.may_lose_records(node).await {
+            is_replaced = chance::once_in(2);
+            if is_replaced {
+                self.history.fault(format_args!("{name} is replaced"));
+                log_dirs::replace(dir)?;
+                self.cluster.format(node);
+            } else {
+                self.history.fault(format_args!("{name} is taken out"));
+                log_dirs::take_out(dir)?;
+            }
+            if let Some(last) = others.last() {
+                self.halt(*last).await;
+            }
+        }
+        self.cluster.start(node);
+        sleep(up_to(6_000)).await;
+        others.iter().for_each(|other| self.cluster.start(*other));
+        if is_replaced {
+            return Ok(());
+        }
+        sleep(up_to(4_000)).await;
+        self.repair(node, dir).await
     }
 
     async fn lose_power(&self, node: HostId) {
@@ -227,6 +339,11 @@ impl Faults {
         sleep(up_to(3_000)).await;
         disk::fill(node, false);
         self.history.note(format_args!("the disk of {node} has room again"));
+        // A broker with one log dir has ended by itself. One with several may still run with some of them offline.
+        if log_dirs::are_several() {
+            self.halt(node).await;
+            self.back(node).await;
+        }
     }
 }
 

@@ -18,6 +18,8 @@ mod damage;
 mod faults;
 mod history;
 mod late;
+mod log_dirs;
+mod movers;
 mod randomness;
 mod readers;
 mod replicas;

@@ -1,7 +1,8 @@
 //! Compares the files of all replicas of a partition, once every broker has stopped.
 
-use crate::cluster::{Cluster, brokers};
+use crate::cluster::brokers;
 use crate::history::History;
+use crate::log_dirs;
 use ottla_base::record::batch::batches;
 use ottla_base::system::simulated::disk;
 use ottla_base::system::simulated::hosts::HostId;
@@ -126,16 +127,23 @@ pub fn flushed_end(folder: &Path) -> i64 {
 }
 
 /// The log end offset in the folder `topic-n` of one broker; `None` if the log cannot be read.
-pub fn end_of(cluster: &Cluster, node: HostId, folder: &str) -> Option<i64> {
-    let content = content_of(&cluster.folder(node).join(folder));
-    content.ok().map(|content| content.end)
+pub fn end_of(node: HostId, folder: &str) -> Option<i64> {
+    replica(node, folder).ok().map(|content| content.end)
+}
+
+/// The content of the folder `topic-n`, which must be in exactly one log dir of the broker.
+fn replica(node: HostId, folder: &str) -> Result<Content, String> {
+    match log_dirs::folders_of(node, folder).as_slice() {
+        [only] => content_of(only),
+        folders => Err(format!("it has {} folders", folders.len())),
+    }
 }
 
 /// Compares the folder `topic-n` of all brokers.
-pub fn compare(cluster: &Cluster, folder: &str, is_compacted: bool, history: &History) {
+pub fn compare(folder: &str, is_compacted: bool, history: &History) {
     let mut contents = Vec::new();
     for node in brokers() {
-        match content_of(&cluster.folder(*node).join(folder)) {
+        match replica(*node, folder) {
             Ok(content) => contents.push((node, content)),
             Err(why) => history.wrong(format_args!("{folder} of {node} cannot be read: {why}")),
         }

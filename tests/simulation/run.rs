@@ -6,6 +6,8 @@ use crate::cluster::{CLIENTS, CONTROLLER, Cluster, Shape, brokers, is_alone, los
 use crate::committers::Committer;
 use crate::faults::Faults;
 use crate::history::History;
+use crate::log_dirs;
+use crate::movers::Mover;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
 use crate::stories::Story;
@@ -56,6 +58,12 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     // Every fifth seed simulates a single node.
     let by_seed = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
     story.map_or(by_seed, |story| story.shape).choose();
+    // In every third seed, brokers have two or three log dirs.
+    log_dirs::choose(match seed % 6 {
+        0 if story.is_none() => 2,
+        3 if story.is_none() => 3,
+        _ => 1,
+    });
     std::thread::spawn(|| {
         std::thread::sleep(LONGEST);
         println!("it does not come to an end");
@@ -76,11 +84,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         .expect("a runtime");
     let (line, wrong, faults) = runtime.block_on(async {
         let history = Arc::new(History::begin(loud));
-        let cluster = Arc::new(Cluster::new(
-            PathBuf::new(),
-            history.clone(),
-            (!loud).then_some(LevelFilter::OFF),
-        ));
+        let cluster = Arc::new(Cluster::new(history.clone(), (!loud).then_some(LevelFilter::OFF)));
         // Clients need a host, too, because links between hosts can be cut.
         let clients = hosts::boot(CLIENTS);
         let life = live(cluster, history.clone(), story);
@@ -154,6 +158,12 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     if !judge(&history, &transactions).await {
         return;
     }
+    for node in brokers().iter().filter(|_| log_dirs::are_several()) {
+        let mut mover = Mover::new(history.clone());
+        if timeout(PATIENCE, mover.await_moves(*node)).await.is_err() {
+            history.waited_for(format_args!("the log dirs of {node} do not come to rest"));
+        }
+    }
     supervisor.abort();
     disks.abort();
     for node in brokers() {
@@ -161,7 +171,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     }
     if !is_alone() {
         cluster.stop(CONTROLLER).await;
-        compare(&cluster, &history);
+        compare(&history);
     }
 }
 
@@ -214,6 +224,9 @@ impl Clients {
             "recreator".into(),
             Recreator::new(history.clone()).run(stopping.clone()),
         );
+        if log_dirs::are_several() {
+            clients.add("mover".into(), Mover::new(history.clone()).run(stopping.clone()));
+        }
         clients
     }
 
@@ -305,14 +318,14 @@ async fn write_back(cluster: Arc<Cluster>) {
 }
 
 /// Checks that all replicas have the same records.
-fn compare(cluster: &Cluster, history: &History) {
+fn compare(history: &History) {
     for partition in all_partitions() {
         let is_compacted = partition.topic.loses_nothing();
-        replicas::compare(cluster, &partition.to_string(), is_compacted, history);
+        replicas::compare(&partition.to_string(), is_compacted, history);
     }
     for topic in topics::INTERNAL {
         for index in 0..2 {
-            replicas::compare(cluster, &format!("{topic}-{index}"), true, history);
+            replicas::compare(&format!("{topic}-{index}"), true, history);
         }
     }
 }

@@ -341,7 +341,7 @@ async fn old_copy(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;
     stage.write(partition, 10).await;
-    take_copy(&stage.cluster, 3).await.expect("a copy");
+    take_copy(3).await.expect("a copy");
     stage.write(partition, 10).await;
     stage.cluster.stop(1).await;
     stage.cluster.stop(2).await;
@@ -410,7 +410,7 @@ async fn early_coordinator(stage: &Stage) {
     desert("first".into(), PATIENCE).await;
     stage.let_lead(1).await;
     desert("early".into(), Duration::from_secs(3)).await;
-    take_copy(&stage.cluster, 1).await.expect("a copy");
+    take_copy(1).await.expect("a copy");
     // Enough transactional ids to reach both partitions of `__transaction_state`.
     for number in 0..4 {
         desert(format!("lost-{number}"), PATIENCE).await;
@@ -420,7 +420,7 @@ async fn early_coordinator(stage: &Stage) {
     disk::note_loss(1);
     stage.damage(Damage::OldPartitions, 1, "__transaction_state");
     sleep(Duration::from_secs(3)).await;
-    let ends = || [0, 1].map(|index| replicas::end_of(&stage.cluster, 1, &format!("__transaction_state-{index}")));
+    let ends = || [0, 1].map(|index| replicas::end_of(1, &format!("__transaction_state-{index}")));
     let before = ends();
     stage.cluster.start(CONTROLLER);
     stage.cluster.start(1);
@@ -464,7 +464,7 @@ async fn marker_compacted_away(stage: &Stage) {
 /// The only replica of a partition loses the marker of a transaction that its coordinator has already completed.
 async fn lost_marker(stage: &Stage) {
     desert(stage, Duration::from_secs(2)).await;
-    take_copy(&stage.cluster, 1).await.expect("a copy");
+    take_copy(1).await.expect("a copy");
     // Meanwhile the transaction times out, and the coordinator writes its marker.
     sleep(Duration::from_secs(5)).await;
     lose(stage, Damage::OldPartitions, PARTS.name).await;

@@ -27,6 +27,7 @@ static DISKS: Mutex<Disks> = Mutex::new(Disks {
     folders: BTreeMap::new(),
     full: BTreeSet::new(),
     losses: BTreeMap::new(),
+    remounts: BTreeMap::new(),
 });
 
 /// The inode number. Linux never reuses one in the memory file system that simulations use.
@@ -42,6 +43,8 @@ struct Disks {
     full: BTreeSet<HostId>,
     /// How often the power of each host has failed.
     losses: BTreeMap<HostId, u64>,
+    /// How often the disk that is mounted at each folder has lost its unflushed data by itself.
+    remounts: BTreeMap<Inode, u64>,
 }
 
 type Names = BTreeMap<OsString, Entry>;
@@ -182,9 +185,37 @@ pub fn flushed_files(folder: &Path) -> io::Result<BTreeMap<OsString, Vec<u8>>> {
     Ok(files.map(|(name, entry)| (name.clone(), content(entry))).collect())
 }
 
+/// Whether a file or folder exists, and keeps its name in every power failure.
+pub fn has_flushed_name(path: &Path) -> bool {
+    let inode = |path: &Path| Some(std::fs::metadata(path).ok()?.ino());
+    let flushed = || {
+        let parent = inode(path.parent()?)?;
+        Some(DISKS.lock().folders.get(&parent)?.get(path.file_name()?)?.inode)
+    };
+    flushed().is_some_and(|flushed| Some(flushed) == inode(path))
+}
+
 /// Simulates a power failure of a host whose process has ended. `folder` contains all its files.
 pub fn lose_power(host: HostId, folder: &Path) -> io::Result<()> {
     note_loss(host);
+    lose_unflushed(folder)
+}
+
+/// Mounts the disk of one log dir again after it has failed. Only this disk loses data that was not flushed.
+pub fn remount(folder: &Path) -> io::Result<()> {
+    let inode = std::fs::metadata(folder)?.ino();
+    *DISKS.lock().remounts.entry(inode).or_default() += 1;
+    lose_unflushed(folder)
+}
+
+/// How often `remount` was called for this folder.
+pub fn remounts(folder: &Path) -> u64 {
+    let inode = std::fs::metadata(folder).map(|about| about.ino());
+    let count = inode.ok().and_then(|inode| DISKS.lock().remounts.get(&inode).copied());
+    count.unwrap_or(0)
+}
+
+fn lose_unflushed(folder: &Path) -> io::Result<()> {
     let survivor = Loss {
         names: Fate::any(),
         pages: Fate::any(),

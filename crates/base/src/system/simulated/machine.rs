@@ -106,9 +106,9 @@ pub fn date() -> i64 {
     FIRST_DAY + passed + skew
 }
 
-/// Changes with each simulated power failure, as the real id does with each boot.
-pub fn mount_id(_folder: &Path) -> Option<String> {
-    Some(disk::losses(own().host).to_string())
+/// Changes with each simulated power failure and each new mount, as the real id does.
+pub fn mount_id(folder: &Path) -> Option<String> {
+    Some(format!("{}.{}", disk::losses(own().host), disk::remounts(folder)))
 }
 
 pub fn container() -> Option<Container> {
