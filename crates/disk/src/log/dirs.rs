@@ -292,22 +292,22 @@ impl LogDirs {
 
     /// Deletes a log. Its folder is renamed immediately and removed after `file.delete.delay.ms`.
     pub fn delete(&self, topic: &str, partition: PartitionId, now: Timestamp) -> Result<(), Rejection> {
-        let (broken, copy, log) = {
+        let (broken, copy, replaced, log) = {
             let mut table = self.table_mut();
             (
                 table.broken.remove(&(topic.to_string(), partition)),
                 table.copies.remove(topic, partition),
+                table.replaced.remove(topic, partition),
                 table.logs.remove(topic, partition),
             )
         };
-        if broken.is_some() {
-            self.doom_unopened(topic, partition, now)?;
-        }
-        copy.map_or(Ok(()), |copy| self.doom(&copy, now))?;
-        log.map_or(Ok(()), |log| {
+        // Each folder is tried, even after an error. One that keeps its name would block the next log of that name.
+        let mut deleted = copy.map_or(Ok(()), |copy| self.doom(&copy, now));
+        for log in replaced.iter().chain(&log) {
             let due = now.saturating_add(log.log.settings().file_delete_delay_ms);
-            self.doom(&log, due)
-        })
+            deleted = deleted.and(self.doom(log, due));
+        }
+        deleted.and(broken.map_or(Ok(()), |_| self.doom_unopened(topic, partition, now)))
     }
 
     /// Deletes the folder of a log that could not be opened. Otherwise it would block the next log of this name.

@@ -228,6 +228,7 @@ impl LogDirs {
         if meant {
             table.copies.remove(copy.topic(), copy.partition());
             table.logs.insert(moving.copy.clone());
+            table.replaced.insert(moving.log.clone());
             drop(table);
             // The old folder stays until `finish_move` has flushed the new one, or for good if that fails. An error here
             // does not stop the move, because logs are often moved away from a disk that is full.
@@ -242,10 +243,12 @@ impl LogDirs {
         copy.log.flush(copy.log.end_offset(), now)?;
         copy.log.guarded(replace::sync_folder(copy.dir.path()))?;
         // The old log may still be read, so its files are removed later.
-        self.doom(
-            &moving.log,
-            now.saturating_add(copy.log.settings().file_delete_delay_ms),
-        )
+        let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);
+        // Until its folder has another name, the old log stays in the table, where `delete` finds it. If both rename the
+        // folder, no harm is done.
+        self.doom(&moving.log, due)?;
+        self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
+        Ok(())
     }
 }
 

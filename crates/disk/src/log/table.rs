@@ -21,6 +21,8 @@ pub struct Table {
     pub logs: Logs,
     /// Copies of logs that are moving to another log dir.
     pub copies: Logs,
+    /// Logs that their copies have replaced. Their folders keep their names until the copies are flushed.
+    pub replaced: Logs,
     /// Logs that cannot be used until the next start. No new log may be created in their place.
     pub broken: HashMap<TopicPartition, Broken>,
     /// Folders to remove, each with the time at which it may go.

@@ -925,3 +925,33 @@ fn a_folder_without_a_topic_id_is_kept_only_if_it_has_the_size_of_the_last_stop(
         assert_eq!(broker.dirs.get("t", 0).is_none(), is_older_topic);
     }
 }
+
+#[test]
+fn a_topic_can_be_created_again_before_its_move_is_finished() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    let moving = broker.moving();
+    assert!(broker.dirs.take_place(&moving, NOW).unwrap());
+    broker.dirs.delete("t", 0, NOW).unwrap();
+    let old_dir = Choice::Dir(moving.log.dir.id().unwrap());
+    let again = broker
+        .dirs
+        .get_or_create(("t", 0), Uuid([9; 16]), old_dir, settings(), NOW);
+    again.unwrap();
+    broker.dirs.finish_move(&moving, NOW).unwrap();
+    broker.dirs.delete_expired(i64::MAX);
+    assert!(broker.path("one/t-0").exists() && !broker.path("two/t-0").exists());
+}
+
+#[test]
+fn a_log_is_deleted_even_if_its_copy_cannot_be() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    std::fs::rename(broker.path("two"), broker.path("gone")).unwrap();
+    assert!(broker.dirs.delete("t", 0, NOW).is_err());
+    assert!(!broker.path("one/t-0").exists());
+}
