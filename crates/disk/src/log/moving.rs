@@ -219,6 +219,7 @@ impl LogDirs {
         }
         copy.advance_high_watermark(log.high_watermark());
         copy.set_settings(log.settings());
+        copy.inherit_check(log)?;
         // The copy gets its final name before the old folder loses it: a crash in between leaves both, never none.
         if !self.give_final_name(&moving.copy)? {
             return Ok(false);

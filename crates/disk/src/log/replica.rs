@@ -121,7 +121,7 @@ pub struct Log {
     /// While set, open transactions accept no records. The broker sets it after a start that may have lost transaction
     /// markers.
     holds_transactions: AtomicBool,
-    may_lack_markers: bool,
+    may_lack_markers: AtomicBool,
     /// Whether missing or damaged records were found, at the start or since.
     pub(super) has_lost_records: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
@@ -275,7 +275,7 @@ impl Log {
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
             holds_transactions: AtomicBool::new(false),
-            may_lack_markers: from.may_lack_markers,
+            may_lack_markers: AtomicBool::new(from.may_lack_markers),
             has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
             recovery_point: AtomicI64::new(from.recovery_point),
@@ -580,11 +580,12 @@ impl Log {
 
     /// Whether a transaction may look open only because its marker was lost before the start.
     pub fn may_lack_markers(&self) -> bool {
-        self.may_lack_markers
+        self.may_lack_markers.load(Ordering::Acquire)
     }
 
     /// Notes that all transactions that were open at the start have ended, so that the next start does not check again.
     pub fn markers_are_complete(&self) {
+        self.may_lack_markers.store(false, Ordering::Release);
         // If the file stays, the next start only checks once more.
         let _ = replace::remove_if_there(&self.folder.named(folder::UNCHECKED));
     }
@@ -597,6 +598,16 @@ impl Log {
 
     pub(super) fn holds_transactions(&self) -> bool {
         self.holds_transactions.load(Ordering::Acquire)
+    }
+
+    /// Takes over the unfinished check for lost markers from the log that this one is about to replace.
+    pub(super) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
+        self.hold_transactions(other.holds_transactions());
+        if other.may_lack_markers() {
+            self.may_lack_markers.store(true, Ordering::Release);
+            self.guarded(replace::replace(&self.folder.named(folder::UNCHECKED), &[], false))?;
+        }
+        Ok(())
     }
 
     /// Header of the batch that holds this offset, or of the next batch in the same segment if none does.

@@ -18,7 +18,7 @@ use ottla_base::clock::SharedClock;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::transaction::{Fate, Producer, Unended};
-use ottla_disk::log::{ActiveProducer, Log};
+use ottla_disk::log::ActiveProducer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -76,7 +76,7 @@ pub struct OpenTransactions {
 impl OpenTransactions {
     /// Ends those that hang. Returns once all are ended.
     pub async fn end(self, mut stop: watch::Receiver<bool>) {
-        let held: Vec<Arc<Log>> = self.hanging.logs_of(&self.open).collect();
+        let held: Vec<Arc<Partition>> = self.hanging.partitions_of(&self.open).collect();
         let patience = async {
             sleep(LONGEST_HOLD).await;
             self.hanging.release(&held);
@@ -101,7 +101,8 @@ impl Hanging {
         if self.unreplicated_coordinators().is_empty() {
             open.retain(|open| open.may_lack_marker);
         }
-        self.logs_of(&open).for_each(|log| log.hold_transactions(true));
+        self.partitions_of(&open)
+            .for_each(|partition| partition.hold_transactions(true));
         self.transactions.hold_back(!open.is_empty());
         OpenTransactions { hanging: self, open }
     }
@@ -118,23 +119,21 @@ impl Hanging {
             .collect()
     }
 
-    fn logs_of(&self, open: &[Open]) -> impl Iterator<Item = Arc<Log>> {
-        let partitions = open
-            .iter()
+    fn partitions_of(&self, open: &[Open]) -> impl Iterator<Item = Arc<Partition>> {
+        open.iter()
             .filter(|open| open.may_lack_marker)
-            .filter_map(|open| self.replicas.get(open.topic_id, open.index));
-        partitions.map(|partition| partition.log())
+            .filter_map(|open| self.replicas.get(open.topic_id, open.index))
     }
 
     /// Lets producers continue.
-    fn release(&self, held: &[Arc<Log>]) {
-        held.iter().for_each(|log| log.hold_transactions(false));
+    fn release(&self, held: &[Arc<Partition>]) {
+        held.iter().for_each(|partition| partition.hold_transactions(false));
         self.transactions.hold_back(false);
     }
 
     /// Checks the transactions again and again until all have ended. Producers are released after the first round in
     /// which no check came too early.
-    async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Log>]) {
+    async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>]) {
         let mut pause = FIRST_PAUSE;
         let (began, mut to_fence) = (Instant::now(), Vec::new());
         loop {
@@ -165,7 +164,7 @@ impl Hanging {
             }
             self.release(held);
             if open.is_empty() {
-                return may_take_long(|| held.iter().for_each(|log| log.markers_are_complete()));
+                return may_take_long(|| held.iter().for_each(|partition| partition.markers_are_complete()));
             }
             sleep(pause).await;
             pause = LONGEST_PAUSE.min(pause * 2);

@@ -39,6 +39,17 @@ impl Partition {
         begun.map_err(|rejection| rejection.code)
     }
 
+    /// Makes open transactions refuse records while `holds` is set. The lock keeps a move from replacing the log
+    /// meanwhile.
+    pub(crate) fn hold_transactions(&self, holds: bool) {
+        self.held().log.hold_transactions(holds);
+    }
+
+    /// Notes that all transactions that were open at the start have ended.
+    pub(crate) fn markers_are_complete(&self) {
+        self.held().log.markers_are_complete();
+    }
+
     /// Appends the marker, if this broker leads in this epoch. A second marker for the same transaction does no harm.
     pub(crate) fn end_transaction(
         &self,

@@ -1,7 +1,7 @@
 //! Tests of log dirs: shutdown and start, stray folders, moves, and dirs that fail.
 
 use crate::log::dirs::Choice;
-use crate::log::tests::world::{NOW, TOPIC_ID, batch};
+use crate::log::tests::world::{NOW, TOPIC_ID, batch, transactional};
 use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
@@ -954,4 +954,24 @@ fn a_log_is_deleted_even_if_its_copy_cannot_be() {
     std::fs::rename(broker.path("two"), broker.path("gone")).unwrap();
     assert!(broker.dirs.delete("t", 0, NOW).is_err());
     assert!(!broker.path("one/t-0").exists());
+}
+
+#[test]
+fn a_move_does_not_end_the_check_for_lost_transaction_markers() {
+    let broker = Broker::start();
+    broker.create(0);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.append_as_follower(&transactional(7, 0, 0), 0, NOW).unwrap();
+    drop(log);
+    // The file does not exist if the file system does not show when it was mounted.
+    let _ = std::fs::remove_file(broker.path("one/.ottla_extents"));
+    let (broker, _) = broker.restart(false);
+    broker.dirs.get("t", 0).unwrap().hold_transactions(true);
+    for target in ["two", "one"] {
+        broker.dirs.begin_move(("t", 0), &broker.path(target), NOW).unwrap();
+        broker.copy();
+        assert!(broker.finish_move().holds_transactions());
+    }
+    let (broker, _) = broker.restart(true);
+    assert!(broker.dirs.get("t", 0).unwrap().may_lack_markers());
 }
