@@ -70,8 +70,6 @@ struct FoundFolder {
     topic: String,
     partition: PartitionId,
     is_future: bool,
-    /// Whether it is a copy whose log was found, too. Without that log, the copy may hold the only remaining records.
-    has_original: bool,
     /// Whether it is the old folder of a log that has moved to another log dir.
     was_replaced: bool,
     checkpoints: Arc<Checkpoints>,
@@ -124,16 +122,17 @@ impl LogDirs {
         }
         let logs = found.iter().filter(|folder| !folder.is_future);
         let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
-        for folder in &mut found {
-            folder.has_original = folder.is_future && folders.contains(&(folder.topic.clone(), folder.partition));
-        }
         self.check_replaced(&mut found, catalogue, &mut report);
         let shared = Mutex::new(report);
         self.found.store(found.len(), Ordering::Relaxed);
-        self.on_threads(threads_per_dir, &found, |folder| {
-            self.load_one(folder, catalogue, &shared, now);
-            self.opened.fetch_add(1, Ordering::Relaxed);
-        });
+        // Copies come last, because what happens to each depends on whether its log could be opened.
+        let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
+        for folders in [logs, copies] {
+            self.on_threads(threads_per_dir, &folders, |folder| {
+                self.load_one(folder, catalogue, &shared, now);
+                self.opened.fetch_add(1, Ordering::Relaxed);
+            });
+        }
         let mut report = shared.into_inner();
         for dir in self.dirs.iter().filter(|dir| !dir.is_online()) {
             // Some logs of this dir may have been opened before it failed.
@@ -148,7 +147,7 @@ impl LogDirs {
                 }
             }
         }
-        self.resume_moves();
+        self.moves().iter().for_each(|moving| moving.log.log.copy_begins());
         report
     }
 
@@ -287,7 +286,6 @@ impl LogDirs {
                 topic,
                 partition,
                 is_future,
-                has_original: false,
                 was_replaced: entry.path().join(folder::REPLACED).exists(),
                 checkpoints: checkpoints.clone(),
             });
@@ -428,6 +426,22 @@ impl LogDirs {
             std::fs::rename(path, &target)?;
             return Ok(Opened::Stray(target));
         };
+        let place = self.place(
+            &found.dir,
+            found.name.clone(),
+            (&found.topic, found.partition),
+            topic_id,
+        );
+        let settings = catalogue.settings(&found.topic);
+        // An old copy is not continued, because nothing proves that it still matches its log. The log may have been
+        // truncated or compacted, or the copy may have a gap. Without its log, it may hold the only remaining records.
+        let original = self.hosted(&found.topic, found.partition);
+        if found.is_future && original.is_some_and(|original| original.dir.is_online()) {
+            crash_point::reached();
+            std::fs::remove_dir_all(path)?;
+            let log = Log::create(place, settings, now)?;
+            return Ok(Opened::Log(Box::new(log), OpenReport::default()));
+        }
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !found.is_future).unwrap_or(0);
         let how = OpenHow {
             clean: found.dir.last_stop.clean,
@@ -439,24 +453,7 @@ impl LogDirs {
             is_own: found.dir.last_stop.known_here,
             now,
         };
-        let topic_partition: (&str, PartitionId) = (&found.topic, found.partition);
-        let place = || self.place(&found.dir, found.name.clone(), topic_partition, topic_id);
-        // A copy that may lack records is made anew. The original log still exists, and nothing would detect the gap
-        // later.
-        let begin_again = || {
-            std::fs::remove_dir_all(path)?;
-            let log = Log::create_at(place(), catalogue.settings(&found.topic), 0, now)?;
-            Ok(Opened::Log(Box::new(log), OpenReport::default()))
-        };
-        if found.has_original && !how.clean && how.extent_at_stop.is_none() {
-            return begin_again();
-        }
-        let (log, report) = Log::open(place(), catalogue.settings(&found.topic), &how)?;
-        if found.has_original && report.lost_from.is_some() {
-            log.retire();
-            drop(log);
-            return begin_again();
-        }
+        let (log, report) = Log::open(place, settings, &how)?;
         let cleaned_to = found.checkpoints.cleaned.get(&key).copied();
         log.set_cleaned_to(cleaned_to.filter(|_| !found.is_future));
         Ok(Opened::Log(Box::new(log), report))

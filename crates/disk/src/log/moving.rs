@@ -117,17 +117,6 @@ impl LogDirs {
         table.moving().map(|(log, copy)| Move { log, copy }).collect()
     }
 
-    /// Begins the moves of the last process again. Called once all logs are open.
-    ///
-    /// An old copy is not continued, because nothing proves that it still matches its log. If one of the two dirs was
-    /// offline for a while, the log may have been truncated or compacted, or the copy may have a gap.
-    pub(super) fn resume_moves(&self) {
-        for Move { log, copy } in self.moves() {
-            log.log.copy_begins();
-            log.log.note_cut(copy.log.log_start().min(log.log.log_start()));
-        }
-    }
-
     /// Copies whose log is missing, because its log dir has failed or was removed in the middle of a move.
     pub fn orphans(&self) -> Vec<Hosted> {
         let table = self.table();

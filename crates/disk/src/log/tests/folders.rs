@@ -975,3 +975,20 @@ fn a_move_does_not_end_the_check_for_lost_transaction_markers() {
     let (broker, _) = broker.restart(true);
     assert!(broker.dirs.get("t", 0).unwrap().may_lack_markers());
 }
+
+#[test]
+fn a_copy_keeps_its_records_if_its_log_cannot_be_opened() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    let segment = broker.path("one/t-0/00000000000000000000.log");
+    std::fs::remove_file(&segment).unwrap();
+    std::fs::create_dir(&segment).unwrap();
+    // The file does not exist if the file system does not show when it was mounted.
+    let _ = std::fs::remove_file(broker.path("two/.ottla_extents"));
+    let (broker, report) = broker.restart(false);
+    assert_eq!(report.broken.len(), 1, "{report:?}");
+    assert_eq!(broker.dirs.orphans().pop().unwrap().log.end_offset(), 20);
+}
