@@ -200,13 +200,14 @@ impl Hosting {
 
     /// Keeps partitions offline whose log was not found while a log dir is offline, unless another replica has their
     /// records. An only replica moves without waiting for the controller, so its record may be outdated, and a new log
-    /// would use the offsets a second time.
+    /// would use the offsets a second time. If it has no log dir on record at all, it counts as new, as in Kafka.
     fn await_offline_dirs(&self, image: &Image) {
         if !self.dirs.has_offline_dir() {
             return;
         }
         let is_only_here = |known: &metadata::Partition| {
-            known.replicas.contains(&self.node_id) && known.rivals(self.node_id).next().is_none()
+            let is_new = known.directories == [directory::UNASSIGNED];
+            known.replicas.contains(&self.node_id) && known.rivals(self.node_id).next().is_none() && !is_new
         };
         for topic in image.topics() {
             let only_here = topic.partitions().iter().filter(|known| is_only_here(known));
@@ -602,8 +603,12 @@ impl Maker {
             Err(rejection) => {
                 error!("{}-{} is offline: {}", name.0, name.1, rejection.message);
                 // Reported as lost, so that the controller does not elect this replica while others have all records.
-                // If the whole log dir is offline, the controller learns that separately.
-                if self.dirs.is_broken(name.0, name.1) && plan.choice != Choice::Dir(directory::LOST) {
+                // If the log dir on record is offline, the controller learns that separately.
+                let mut online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
+                let seems_online = plan.choice == Choice::FewestLogs
+                    || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
+                if (seems_online || self.dirs.is_broken(name.0, name.1)) && plan.choice != Choice::Dir(directory::LOST)
+                {
                     self.placements.place((plan.topic_id, plan.index), directory::LOST);
                 }
                 return None;

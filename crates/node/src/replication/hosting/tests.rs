@@ -28,10 +28,15 @@ impl Broker {
         Broker::serve(open(folder, dirs), directory)
     }
 
+    /// Starts with a second replica that is in sync.
     fn serve(dirs: LogDirs, directory: Uuid) -> Broker {
+        Broker::serve_with(dirs, replicated(0, directory, vec![NODE, OTHER]))
+    }
+
+    fn serve_with(dirs: LogDirs, partition: PartitionRecord) -> Broker {
         let hosting = Hosting::new(NODE, Arc::new(dirs), Arc::new(ManualClock::at(0)));
         let config = BrokerConfig::from_properties(&Properties::new()).unwrap();
-        let (image, changes) = cluster(directory);
+        let (image, changes) = cluster_of(&[partition]);
         hosting.load(&image, &config, 0);
         hosting.apply(&image, &changes, &LiveConfig::new(config), 0);
         hosting.planned.notify_one();
@@ -68,11 +73,6 @@ fn open(folder: &Scratch, dirs: &[(&str, Uuid)]) -> LogDirs {
     let names = AtomicU8::new(1);
     let random = move || [names.fetch_add(1, Ordering::Relaxed); 16];
     LogDirs::lock(&paths, FilePool::new(50), Box::new(random)).unwrap()
-}
-
-/// Metadata with a second replica that is in sync.
-fn cluster(directory: Uuid) -> (Arc<Image>, Changes) {
-    cluster_of(&[replicated(0, directory, vec![NODE, OTHER])])
 }
 
 fn replicated(index: PartitionId, directory: Uuid, isr: Vec<NodeId>) -> PartitionRecord {
@@ -313,5 +313,39 @@ async fn a_partition_with_one_replica_does_not_begin_anew_while_it_may_have_move
         hosting.load(&image, &config, 0);
         hosting.apply(&image, &changes, &LiveConfig::new(config), 0);
         assert!(hosting.replicas.get(TOPIC, 0).is_none());
+    }
+}
+
+/// Starts with this partition, which has no log in the first log dir, while the second one is offline.
+fn beside_offline_dir(folder: &Scratch, partition: PartitionRecord) -> Broker {
+    let dirs = open(folder, &[("one", ONE), ("two", TWO)]);
+    dirs.fail(&dirs.dirs()[1]);
+    Broker::serve_with(dirs, partition)
+}
+
+fn only_replica(directory: Uuid) -> PartitionRecord {
+    PartitionRecord {
+        replicas: vec![NODE],
+        directories: vec![directory],
+        leader: NODE,
+        ..replicated(0, directory, vec![NODE])
+    }
+}
+
+#[tokio::test]
+async fn an_only_replica_that_never_had_a_log_dir_is_created_beside_an_offline_one() {
+    let folder = Scratch::make().unwrap();
+    let broker = beside_offline_dir(&folder, only_replica(directory::UNASSIGNED));
+    assert_eq!(broker.placed().await, [ONE]);
+    assert!(broker.hosting.replicas.get(TOPIC, 0).is_some());
+}
+
+#[tokio::test]
+async fn an_only_replica_that_waits_for_an_offline_dir_does_not_stay_the_leader() {
+    for (on_record, told) in [(ONE, &[directory::LOST][..]), (TWO, &[]), (directory::LOST, &[])] {
+        let folder = Scratch::make().unwrap();
+        let broker = beside_offline_dir(&folder, only_replica(on_record));
+        assert_eq!(broker.placed().await, told);
+        assert!(broker.hosting.replicas.get(TOPIC, 0).is_none());
     }
 }
