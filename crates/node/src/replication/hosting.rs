@@ -216,16 +216,15 @@ impl Hosting {
     }
 
     /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more,
-    /// or `directory::LOST`. They begin anew, without records.
+    /// or `directory::LOST`. They begin anew, without records. While a log dir is offline, they wait for it instead, and
+    /// only those begin anew that have no log dir on record. Their records may be in the offline one.
     fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
-        let dirs = self.dirs.dirs();
-        if self.dirs.has_offline_dir() {
-            // The replicas may be in a dir that is offline, so they are not created again.
-            return Vec::new();
-        }
-        let ids: Vec<Uuid> = dirs.iter().filter_map(|dir| dir.id()).collect();
-        let is_elsewhere =
-            |dir: &Uuid| ![directory::UNASSIGNED, directory::MIGRATING].contains(dir) && !ids.contains(dir);
+        let has_offline_dir = self.dirs.has_offline_dir();
+        let ids: Vec<Uuid> = self.dirs.dirs().iter().filter_map(|dir| dir.id()).collect();
+        let is_elsewhere = |dir: &Uuid| match *dir {
+            directory::UNASSIGNED | directory::MIGRATING => has_offline_dir,
+            _ => !has_offline_dir && !ids.contains(dir),
+        };
         let mut gone = Vec::new();
         for topic in image.topics() {
             let partitions = topic.partitions().iter();

@@ -349,3 +349,16 @@ async fn an_only_replica_that_waits_for_an_offline_dir_does_not_stay_the_leader(
         assert!(broker.hosting.replicas.get(TOPIC, 0).is_none());
     }
 }
+
+#[tokio::test]
+async fn a_replica_whose_unreported_log_may_be_in_an_offline_dir_does_not_lead_with_an_empty_one() {
+    let folder = Scratch::make().unwrap();
+    let last_led_here = PartitionRecord {
+        leader: metadata::NO_LEADER,
+        eligible_leader_replicas: Some(vec![OTHER]),
+        last_known_elr: Some(vec![NODE]),
+        ..replicated(0, directory::UNASSIGNED, Vec::new())
+    };
+    let broker = beside_offline_dir(&folder, last_led_here);
+    assert_eq!(broker.placed().await, [directory::LOST]);
+}
