@@ -179,8 +179,9 @@ impl LogDirs {
         if !copy.has_epochs_of(log) {
             copy.inherit_epochs(log)?;
         }
-        if let Some(from) = more_doubtful(log, copy) {
-            copy.guarded(copy.doubt(from))?;
+        let doubtful = log.doubtful_from();
+        if copy.doubtful_from() != doubtful {
+            copy.guarded(doubtful.map_or_else(|| copy.trust_all(), |from| copy.doubt(from)))?;
         }
         Ok(Copied::CaughtUp)
     }
@@ -203,7 +204,10 @@ impl LogDirs {
             }
             room = room.saturating_sub(copied);
         }
-        if copy.log_start() != log.log_start() || !copy.has_epochs_of(log) || more_doubtful(log, copy).is_some() {
+        if copy.log_start() != log.log_start()
+            || !copy.has_epochs_of(log)
+            || copy.doubtful_from() != log.doubtful_from()
+        {
             return Ok(false);
         }
         copy.advance_high_watermark(log.high_watermark());
@@ -240,12 +244,6 @@ impl LogDirs {
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         Ok(())
     }
-}
-
-/// The first doubtful offset of the log, if the copy is not marked as doubtful from there on.
-fn more_doubtful(log: &Log, copy: &Log) -> Option<Offset> {
-    let from = log.doubtful_from()?;
-    copy.doubtful_from().is_none_or(|known| known > from).then_some(from)
 }
 
 /// Truncates the copy if the log was truncated meanwhile. That happens on a follower whose leader does not have these

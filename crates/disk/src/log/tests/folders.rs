@@ -992,3 +992,20 @@ fn a_copy_keeps_its_records_if_its_log_cannot_be_opened() {
     assert_eq!(report.broken.len(), 1, "{report:?}");
     assert_eq!(broker.dirs.orphans().pop().unwrap().log.end_offset(), 20);
 }
+
+#[test]
+fn a_copy_is_no_longer_doubtful_once_its_log_is_complete_again() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 7);
+    let log = broker.dirs.get("t", 0).unwrap();
+    // The copy has no record from this offset on, so no truncation removes its doubt.
+    log.doubt(7).unwrap();
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    log.copy_again(NOW).unwrap();
+    broker.fill(0, 5);
+    broker.copy();
+    let moved = broker.finish_move();
+    assert_eq!((moved.doubtful_from(), moved.end_offset()), (None, 12));
+}
