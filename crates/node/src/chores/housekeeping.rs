@@ -89,7 +89,7 @@ pub async fn run(
 ) {
     let mut chores = chores(clock.uptime(), &config());
     let mut moves = Quota::default();
-    // A complete copy waits until the controller knows its log dir.
+    // A complete copy may have to wait, for example until the controller knows its log dir.
     let mut moves_rest_until = clock.uptime();
     let mut wall = WallWatch::new(&*clock);
     // When deleted files and failed logs are checked next. `NEVER` if there are none, because an idle broker should
@@ -124,7 +124,7 @@ pub async fn run(
             // If a move fails, the log stays in its log dir, and the next round does not continue the move.
             let copied = spawn_blocking(move || moved.move_on(now)).await.unwrap_or(0);
             moves.copied(copied, clock.uptime());
-            if copied == 0 && !hosting.placements.is_all_told() {
+            if copied == 0 {
                 moves_rest_until = clock.uptime() + BETWEEN_LOOKS_MS;
             }
         }
@@ -169,6 +169,36 @@ pub async fn tell_failed(hosting: &Hosting, broken: Vec<FailedDir>, failed: &mps
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_base::clock::ManualClock;
+    use ottla_base::system::{Instant, Scratch};
+    use ottla_base::types::Uuid;
+    use ottla_disk::log::{Choice, FilePool};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    #[tokio::test]
+    async fn a_complete_copy_that_cannot_replace_its_log_yet_does_not_keep_a_core_busy() {
+        let folder = Scratch::make().unwrap();
+        let paths = ["one", "two"].map(|name| folder.path().join(name));
+        let dirs = LogDirs::lock(&paths, FilePool::new(50), Box::new(|| [1; 16])).unwrap();
+        let log = dirs.get_or_create(("t", 0), Uuid::ONE, Choice::FewestLogs, Arc::default(), 0);
+        log.unwrap();
+        dirs.begin_move(("t", 0), &paths[1], 0).unwrap();
+        // The partition has no role, so the copy waits although no report to the controller is due.
+        let clock = Arc::new(ManualClock::at(0));
+        let hosting = Arc::new(Hosting::new(1, Arc::new(dirs), clock.clone()));
+        let (rounds, config) = (AtomicUsize::new(0), Arc::new(crate::quorum::testing::config(&[])));
+        let (stop, stopping) = watch::channel(false);
+        // Each round reads the config once.
+        let config = || {
+            if rounds.fetch_add(1, Ordering::Relaxed) == 4 {
+                stop.send_replace(true);
+            }
+            config.clone()
+        };
+        let began = Instant::now();
+        run(hosting, config, clock, mpsc::channel(1).0, stopping).await;
+        assert!(began.elapsed().as_millis() >= BETWEEN_LOOKS_MS as u128);
+    }
 
     #[test]
     fn log_maintenance_starts_after_log_initial_task_delay_ms() {
