@@ -9,7 +9,7 @@ use crate::movers::Mover;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, hosts, net};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -122,10 +122,8 @@ impl Faults {
             Kind::ReturnAlone => self.come_back_alone().await,
             Kind::Damage => self.damage(self.weak).await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
-            Kind::FailedDir | Kind::ChangedDisk => {
-                let done = self.fail_dir(self.weak, kind).await;
-                done.expect("the folders of a log dir");
-            }
+            Kind::FailedDir => self.fail_dir(self.weak).await.expect("the folders of a log dir"),
+            Kind::ChangedDisk => self.change_disk(self.weak).await.expect("the folders of a log dir"),
         }
     }
 
@@ -191,28 +189,40 @@ impl Faults {
         timeout(Duration::from_secs(5), others).await.is_ok() && !self.cluster.is_running(node)
     }
 
-    /// Lets a log dir fail, often in the middle of moves. The broker may restart without it.
-    async fn fail_dir(&self, node: HostId, kind: Kind) -> io::Result<()> {
-        if chance::once_in(2) {
+    /// Often begins many moves, so that the next fault hits them halfway.
+    async fn stir(&self, node: HostId) {
+        if !chance::once_in(3) {
             Mover::new(self.history.clone()).move_some(node, 2).await;
-            sleep(up_to(500)).await;
+            let longest_ms = if chance::once_in(2) { 20 } else { 500 };
+            sleep(up_to(longest_ms)).await;
         }
-        // The first log dir holds the metadata log, and a broker ends without that.
-        let Some(dir) = log_dirs::any(log_dirs::working(node).get(1..).unwrap_or_default()) else {
+    }
+
+    /// Lets a log dir fail, if one works besides the first. That holds the metadata log, and a broker ends without it.
+    fn break_disk(&self, node: HostId) -> io::Result<Option<PathBuf>> {
+        let dir = log_dirs::any(log_dirs::working(node).get(1..).unwrap_or_default());
+        if let Some(dir) = &dir {
+            self.history.fault(format_args!("{} fails", log_dirs::name(dir)));
+            log_dirs::fail(dir)?;
+        }
+        Ok(dir)
+    }
+
+    /// Lets a log dir fail for a while. The broker may restart without it, even before it has noticed the failure.
+    async fn fail_dir(&self, node: HostId) -> io::Result<()> {
+        self.stir(node).await;
+        let Some(dir) = self.break_disk(node)? else {
             return Ok(());
         };
-        self.history.fault(format_args!("{} fails", log_dirs::name(&dir)));
-        log_dirs::fail(&dir)?;
         if chance::once_in(2) {
-            sleep(up_to(2_000)).await;
+            if chance::once_in(2) {
+                sleep(up_to(4_000)).await;
+            }
             self.halt(node).await;
             self.cluster.start(node);
         }
         sleep(up_to(8_000)).await;
-        match kind {
-            Kind::ChangedDisk => self.change_disk(node, &dir).await,
-            _ => self.repair(node, &dir).await,
-        }
+        self.repair(node, &dir).await
     }
 
     /// Puts a disk back with its old content, and restarts its broker, which does not use it before.
@@ -239,15 +249,24 @@ impl Faults {
         Ok(())
     }
 
-    /// Replaces a disk that has failed with an empty one, or lets the broker run without it for a while. Sometimes all
-    /// brokers stop for that, in such an order that this one is still an eligible leader, and it is the first to return.
-    async fn change_disk(&self, node: HostId, dir: &Path) -> io::Result<()> {
-        let name = log_dirs::name(dir);
+    /// Replaces a disk with an empty one, or lets the broker run without it for a while. Sometimes all brokers stop for
+    /// that, in such an order that this one is still an eligible leader, and it is the first to return.
+    async fn change_disk(&self, node: HostId) -> io::Result<()> {
         let all_stop = chance::once_in(2);
         let others = brokers().iter().filter(|other| all_stop && **other != node);
         let others: Vec<HostId> = others.copied().collect();
         if let Some(first) = others.first() {
             self.halt(*first).await;
+        }
+        self.stir(node).await;
+        let Some(dir) = &self.break_disk(node)? else {
+            others.iter().for_each(|other| self.cluster.start(*other));
+            return Ok(());
+        };
+        let name = log_dirs::name(dir);
+        // A broker that has time to notice the failure takes these replicas out of the ISR.
+        if chance::once_in(3) {
+            sleep(up_to(4_000)).await;
         }
         self.halt(node).await;
         let mut is_replaced = false;
@@ -266,7 +285,7 @@ impl Faults {
             }
         }
         self.cluster.start(node);
-        sleep(up_to(6_000)).await;
+        sleep(Duration::from_secs(2) + up_to(5_000)).await;
         others.iter().for_each(|other| self.cluster.start(*other));
         if is_replaced {
             return Ok(());
