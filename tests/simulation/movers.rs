@@ -16,6 +16,7 @@ use ottla_schema::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -79,9 +80,13 @@ impl Mover {
     /// Moves about one in `share` replicas of a broker to one of its log dirs. That redirects or cancels their earlier
     /// moves.
     pub async fn move_some(&mut self, node: HostId, share: u64) {
-        let Some(target) = log_dirs::any(&log_dirs::all(node)) else {
-            return;
-        };
+        if let Some(target) = log_dirs::any(&log_dirs::all(node)) {
+            self.move_to(node, &target, share).await;
+        }
+    }
+
+    /// Like `move_some`, to a given log dir.
+    pub async fn move_to(&mut self, node: HostId, target: &Path, share: u64) {
         let written = all_partitions().map(|partition| (partition.topic.name, partition.index));
         let internal = INTERNAL.into_iter().flat_map(|topic| [(topic, 0), (topic, 1)]);
         let all = written.chain(internal).chain([(again::NAME, 0)]);
@@ -96,7 +101,7 @@ impl Mover {
                 topics: topics.collect(),
             }],
         };
-        let target = log_dirs::name(&target);
+        let target = log_dirs::name(target);
         self.history.note(format_args!("{moved:?} are to move to {target}"));
         // The answer is ignored, because no record may be lost whether the moves begin or not.
         let _: Result<AlterReplicaLogDirsResponse, _> = self.client.ask(node.into(), &request, 2).await;

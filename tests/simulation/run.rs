@@ -59,11 +59,12 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     let by_seed = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
     story.map_or(by_seed, |story| story.shape).choose();
     // In every third seed, brokers have two or three log dirs.
-    log_dirs::choose(match seed % 6 {
-        0 if story.is_none() => 2,
-        3 if story.is_none() => 3,
+    let by_seed = match seed % 6 {
+        0 => 2,
+        3 => 3,
         _ => 1,
-    });
+    };
+    log_dirs::choose(story.map_or(by_seed, |story| story.log_dirs));
     std::thread::spawn(|| {
         std::thread::sleep(LONGEST);
         println!("it does not come to an end");

@@ -9,6 +9,8 @@ use crate::cluster::{CONTROLLER, Cluster, Shape};
 use crate::committers::{Committer, committed};
 use crate::damage::{Damage, PAGE, lose_changed_page, lose_page_within_tail, take_copy};
 use crate::history::History;
+use crate::log_dirs;
+use crate::movers::Mover;
 use crate::readers::read_all;
 use crate::replicas;
 use crate::topics;
@@ -29,94 +31,125 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Story {
     pub name: &'static str,
     pub shape: Shape,
+    /// Number of log dirs of each broker.
+    pub log_dirs: usize,
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 17] = [
+pub static ALL: [Story; 19] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(missing_logs(stage)),
     },
     Story {
         name: "lost-page",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(lost_page(stage)),
     },
     Story {
         name: "replaced-record",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(replaced_record(stage)),
     },
     Story {
         name: "lost-page-of-offsets",
         shape: Shape::Alone,
+        log_dirs: 1,
         tell: |stage| Box::pin(lost_page_of_offsets(stage)),
     },
     Story {
         name: "flipped-bit-in-offsets",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(flipped_bit_in_offsets(stage)),
     },
     Story {
         name: "copied-compacted-log",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(copied_compacted_log(stage)),
     },
     Story {
         name: "topic-created-again",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(topic_created_again(stage, 20)),
     },
     Story {
         name: "empty-topic-created-again",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(topic_created_again(stage, 0)),
     },
     Story {
         name: "old-copy",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(old_copy(stage)),
     },
     Story {
         name: "largest-batch",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(largest_batch(stage)),
     },
     Story {
         name: "transaction-left-alone",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(transaction_left_alone(stage)),
     },
     Story {
         name: "marker-for-a-dead-machine",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(marker_for_a_dead_machine(stage)),
     },
     Story {
         name: "early-coordinator",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(early_coordinator(stage)),
     },
     Story {
         name: "marker-compacted-away",
         shape: Shape::Cluster,
+        log_dirs: 1,
         tell: |stage| Box::pin(marker_compacted_away(stage)),
     },
     Story {
         name: "lost-marker",
         shape: Shape::Alone,
+        log_dirs: 1,
         tell: |stage| Box::pin(lost_marker(stage)),
     },
     Story {
         name: "lost-transaction",
         shape: Shape::Alone,
+        log_dirs: 1,
         tell: |stage| Box::pin(lost_transaction(stage)),
     },
     Story {
         name: "transaction-lost-after-a-clean-stop",
         shape: Shape::Alone,
+        log_dirs: 1,
         tell: |stage| Box::pin(transaction_lost_after_a_clean_stop(stage)),
+    },
+    Story {
+        name: "missing-log-dir",
+        shape: Shape::Cluster,
+        log_dirs: 2,
+        tell: |stage| Box::pin(missing_log_dir(stage, false)),
+    },
+    Story {
+        name: "unreported-move",
+        shape: Shape::Cluster,
+        log_dirs: 2,
+        tell: |stage| Box::pin(missing_log_dir(stage, true)),
     },
 ];
 
@@ -353,6 +386,36 @@ async fn old_copy(stage: &Stage) {
     stage.cluster.start(2);
     stage.let_lead(1).await;
     stage.judge(partition).await;
+}
+
+/// A broker that is still an eligible leader starts first, and without one of its log dirs. With `moves`, all its replicas
+/// were to move to that dir while it could not reach the controller.
+async fn missing_log_dir(stage: &Stage, moves: bool) {
+    let dir = log_dirs::all(3).pop().expect("a log dir");
+    stage.let_lead(1).await;
+    for partition in NUMBERS.all_partitions() {
+        stage.write(partition, 10).await;
+    }
+    stage.cluster.stop(2).await;
+    net::cut(3, CONTROLLER);
+    if moves {
+        Mover::new(stage.history.clone()).move_to(3, &dir, 1).await;
+    }
+    // Meanwhile the broker is fenced, and writes its checkpoints.
+    sleep(Duration::from_secs(6)).await;
+    stage.cluster.kill(3).await;
+    net::mend_all();
+    stage.cluster.stop(1).await;
+    let taken_out = log_dirs::fail(&dir).and_then(|()| log_dirs::take_out(&dir));
+    taken_out.expect("the folder of a node that does not run");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(5)).await;
+    stage.cluster.start(1);
+    stage.cluster.start(2);
+    stage.let_lead(3).await;
+    for partition in NUMBERS.all_partitions() {
+        stage.judge(partition).await;
+    }
 }
 
 /// Writes one batch as large as the largest request that brokers accept by default.
