@@ -388,8 +388,8 @@ async fn old_copy(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A broker that is still an eligible leader starts first, and without one of its log dirs. With `moves`, all its replicas
-/// were to move to that dir while it could not reach the controller.
+/// A broker that is still an eligible leader starts first, and without one of its log dirs. With `moves`, all its
+/// replicas were to move to that dir while it could not reach the controller.
 async fn missing_log_dir(stage: &Stage, moves: bool) {
     let dir = log_dirs::all(3).pop().expect("a log dir");
     stage.let_lead(1).await;

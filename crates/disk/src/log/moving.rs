@@ -238,8 +238,8 @@ impl LogDirs {
         copy.log.guarded(replace::sync_folder(copy.dir.path()))?;
         // The old log may still be read, so its files are removed later.
         let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);
-        // Until its folder has another name, the old log stays in the table, where `delete` finds it. If both rename the
-        // folder, no harm is done.
+        // Until its folder has another name, the old log stays in the table, where `delete` finds it. If both rename
+        // the folder, no harm is done.
         self.doom(&moving.log, due)?;
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         Ok(())

@@ -97,8 +97,13 @@ fn cluster_of(partitions: &[PartitionRecord]) -> (Arc<Image>, Changes) {
         broker_id: OTHER,
         ..Default::default()
     };
+    let own = RegisterBrokerRecord {
+        broker_id: NODE,
+        log_dirs: vec![ONE, TWO],
+        ..Default::default()
+    };
     let partitions = partitions.iter().cloned().map(MetadataRecord::from);
-    for (offset, record) in (0..).zip([other.into(), topic.into()].into_iter().chain(partitions)) {
+    for (offset, record) in (0..).zip([own.into(), other.into(), topic.into()].into_iter().chain(partitions)) {
         replay.apply(offset, 1, &record).unwrap();
     }
     replay.publish()
@@ -361,4 +366,14 @@ async fn a_replica_whose_unreported_log_may_be_in_an_offline_dir_does_not_lead_w
     };
     let broker = beside_offline_dir(&folder, last_led_here);
     assert_eq!(broker.placed().await, [directory::LOST]);
+}
+
+#[tokio::test]
+async fn a_replica_with_no_log_dir_on_record_lacks_records_only_if_a_dir_is_gone() {
+    let dirs = [("one", ONE), ("two", TWO)];
+    for (dirs, told) in [(&dirs[..], ONE), (&dirs[..1], directory::LOST)] {
+        let folder = Scratch::make().unwrap();
+        let broker = Broker::start(&folder, dirs, directory::UNASSIGNED);
+        assert_eq!(broker.placed().await, [told]);
+    }
 }
