@@ -67,7 +67,8 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
 fn origin_of(folder: &Path) -> Option<String> {
     let mount = system::mount_id(folder)?;
     let lock = std::fs::metadata(folder.join(LOCK)).ok();
-    let lock = lock.map(|lock| format!("{}.{}.{}", lock.ino(), lock.ctime(), lock.ctime_nsec()));
+    // The widths are fixed, because the length of the file must be the same in every run of a simulation.
+    let lock = lock.map(|lock| format!("{:020}.{}.{:09}", lock.ino(), lock.ctime(), lock.ctime_nsec()));
     Some(format!("{mount} {}", lock.unwrap_or_default()))
 }
 
