@@ -39,14 +39,19 @@ fn ends_before(segment: &Segment, damage: &Damage, recovery_point: Offset) -> io
     Ok(unflushed && lacks_a_page(&*segment.file()?, damage.from, damage.to)?)
 }
 
-/// Whether the file of a closed segment ends in the middle of its last batch. That happens if a power failure removes
-/// the end of a file that was never flushed.
+/// Whether the file of a closed segment ends in the middle of its last batch, or has only zeros from there on. That
+/// happens if a power failure removes the end of a file that was never flushed.
 fn ends_within_a_batch(segment: &Segment, outcome: &Outcome) -> io::Result<bool> {
     let mut header = [0; HEADER_SIZE];
     let read = read_at_most(&*segment.file()?, &mut header, outcome.good_end)?;
     let left = outcome.length - outcome.good_end;
     let is_longer = |header: BatchHeader| header.size().is_some_and(|size| size as u64 > left);
-    Ok(read < HEADER_SIZE || BatchHeader::parse(&header).is_some_and(is_longer))
+    if read < HEADER_SIZE || BatchHeader::parse(&header).is_some_and(is_longer) {
+        return Ok(true);
+    }
+    let mut end = [0; 16];
+    read_at_most(&*segment.file()?, &mut end, outcome.length.saturating_sub(16))?;
+    Ok(end == [0; 16])
 }
 
 /// Size limit for reading a control batch into memory. Anything larger is no plain transaction marker.

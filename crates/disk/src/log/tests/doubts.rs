@@ -160,15 +160,19 @@ fn an_unreplicated_log_ends_before_a_page_that_was_never_flushed() {
 
 #[test]
 fn an_unreplicated_log_ends_at_the_unflushed_end_of_a_closed_segment() {
-    for (case, is_shorter) in [("its last page is empty", false), ("its file is shorter", true)] {
+    for (case, halves_left, is_shorter) in [
+        ("its last batch is empty", 0, false),
+        ("the second half of its last batch is empty", 1, false),
+        ("its file is shorter", 1, true),
+    ] {
         let Stopped { mut world, .. } = stopped(false, false);
         let path = world.path("00000000000000000000.log");
         let mut bytes = std::fs::read(&path).unwrap();
         let last = batches(&bytes).last().unwrap();
         let (offset, size) = (last.header.base_offset, last.size());
-        let kept = bytes.len() - size;
+        let kept = bytes.len() - size + halves_left * size / 2;
         if is_shorter {
-            bytes.truncate(kept + size / 2);
+            bytes.truncate(kept);
         } else {
             bytes[kept..].fill(0);
         }
