@@ -603,6 +603,8 @@ impl Log {
     /// Takes over the unfinished check for lost markers from the log that this one is about to replace.
     pub(super) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
         self.hold_transactions(other.holds_transactions());
+        self.has_lost_records
+            .fetch_or(other.has_lost_records(), Ordering::AcqRel);
         if other.may_lack_markers() {
             self.may_lack_markers.store(true, Ordering::Release);
             self.guarded(replace::replace(&self.folder.named(folder::UNCHECKED), &[], false))?;

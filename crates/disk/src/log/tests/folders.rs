@@ -966,11 +966,15 @@ fn a_move_does_not_end_the_check_for_lost_transaction_markers() {
     // The file does not exist if the file system does not show when it was mounted.
     let _ = std::fs::remove_file(broker.path("one/.ottla_extents"));
     let (broker, _) = broker.restart(false);
-    broker.dirs.get("t", 0).unwrap().hold_transactions(true);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.hold_transactions(true);
+    log.has_lost_records.store(true, std::sync::atomic::Ordering::Release);
+    drop(log);
     for target in ["two", "one"] {
         broker.dirs.begin_move(("t", 0), &broker.path(target), NOW).unwrap();
         broker.copy();
-        assert!(broker.finish_move().holds_transactions());
+        let moved = broker.finish_move();
+        assert!(moved.holds_transactions() && moved.has_lost_records());
     }
     let (broker, _) = broker.restart(true);
     assert!(broker.dirs.get("t", 0).unwrap().may_lack_markers());
