@@ -1,14 +1,54 @@
-//! Checks the batches that a leader has sent before anything uses them.
+//! Checks what a leader has sent before anything uses it: batches, the point where two logs diverge, and parts of
+//! snapshots.
 //!
 //! Each batch must be intact, begin exactly where the log ends, and have an epoch between that of the previous batch
 //! and that of the leader. One bad batch rejects the whole response.
 
-use crate::raft::follow::LogEnd;
+use crate::raft::follow::{Fatal, LocalLog, LogEnd};
+use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
+use ottla_base::config::voters::Address;
 use ottla_base::record::batch::batches;
 use ottla_base::record::header::MAGIC;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_base::types::{LeaderEpoch, Offset, Uuid};
+use ottla_schema::fetch_response::{FetchResponse, PartitionData};
+use ottla_schema::fetch_snapshot_response::PartitionSnapshot;
+use ottla_schema::writer::Records;
 use std::fmt;
+
+/// Maximum size of a snapshot. The metadata of a larger one would not fit into memory.
+pub const LARGEST_SNAPSHOT: i64 = 1 << 31;
+
+/// The content of a Fetch response without an error.
+pub enum Fetched {
+    /// The last epoch that both logs may share, and its end offset in the leader's log.
+    Diverging(LogEnd),
+    /// The leader's log no longer has the requested offset, so the follower must fetch this snapshot.
+    Snapshot(SnapshotId),
+    /// Batches that are not checked yet. There may be none.
+    Records(Bytes),
+}
+
+impl Fetched {
+    pub fn of(answer: &PartitionData) -> Fetched {
+        let (diverging, snapshot) = (&answer.diverging_epoch, &answer.snapshot_id);
+        if diverging.epoch >= 0 {
+            Fetched::Diverging(LogEnd {
+                offset: diverging.end_offset,
+                epoch: diverging.epoch,
+            })
+        } else if snapshot.end_offset >= 0 || snapshot.epoch >= 0 {
+            Fetched::Snapshot(SnapshotId {
+                end_offset: snapshot.end_offset,
+                epoch: snapshot.epoch,
+            })
+        } else if let Some(Records::Bytes(bytes)) = &answer.records {
+            Fetched::Records(bytes.clone())
+        } else {
+            Fetched::Records(Bytes::new())
+        }
+    }
+}
 
 /// Why the fetched records cannot be appended to the local log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +113,60 @@ pub fn judge(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Result<
     } else {
         Ok((records.slice(..whole), end))
     }
+}
+
+/// The offset from which the local log may differ from the leader's. `leaders` is the last epoch that both logs may
+/// share, and its end offset in the leader's log.
+pub fn truncation_point(leaders: LogEnd, log: &dyn LocalLog, committed: Offset) -> Result<Offset, Fatal> {
+    let local = match leaders.epoch {
+        0 => log.end(),
+        epoch => log.end_of_epoch(epoch),
+    };
+    // If the local log does not have that epoch, cut at the end of an earlier one. The next fetch compares again.
+    let to = if leaders.epoch == 0 || local.epoch == leaders.epoch {
+        local.offset.min(leaders.offset)
+    } else {
+        local.offset
+    };
+    if leaders.offset < committed || to < committed {
+        let to = to.min(leaders.offset);
+        return Err(Fatal::Truncation { to, committed });
+    }
+    Ok(to)
+}
+
+/// The bytes in a FetchSnapshot response, if they are the part of this snapshot that begins at `position`.
+pub fn next_part(part: &PartitionSnapshot, id: SnapshotId, position: i64) -> Option<Bytes> {
+    let Records::Bytes(bytes) = &part.unaligned_records else {
+        return None;
+    };
+    let end = position.saturating_add(i64::try_from(bytes.len()).unwrap_or(i64::MAX));
+    let fits = part.error_code == 0
+        && (part.snapshot_id.end_offset, part.snapshot_id.epoch) == (id.end_offset, id.epoch)
+        && part.position == position
+        && !bytes.is_empty()
+        && end <= part.size
+        && part.size <= LARGEST_SNAPSHOT;
+    fits.then(|| bytes.clone())
+}
+
+/// The data of the metadata log, if the response has exactly that. The metadata topic has a fixed id and only partition
+/// 0.
+pub fn only_partition(answer: &FetchResponse) -> Option<&PartitionData> {
+    let [topic] = &answer.responses[..] else { return None };
+    let [partition] = &topic.partitions[..] else {
+        return None;
+    };
+    (topic.topic_id == Uuid::ONE && partition.partition_index == 0).then_some(partition)
+}
+
+/// The address that another node has named, if a connection to it is possible.
+pub fn address(host: &str, port: i32) -> Option<Address> {
+    let valid = !host.is_empty() && (1..=i32::from(u16::MAX)).contains(&port);
+    valid.then(|| Address {
+        host: host.to_owned(),
+        port,
+    })
 }
 
 #[cfg(test)]

@@ -8,22 +8,19 @@ mod terms;
 
 pub use terms::{Answer, Effect, Fatal, KnownLeader, LocalLog, LogEnd, ObserverSettings, Question, Step};
 
-use crate::raft::fetched::judge;
+use crate::raft::fetched::{Fetched, address, judge, next_part, only_partition, truncation_point};
 use crate::raft::questions::Position;
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
 use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
+use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_schema::fetch_response::{FetchResponse, PartitionData};
 use ottla_schema::fetch_snapshot_response::{FetchSnapshotResponse, PartitionSnapshot};
-use ottla_schema::writer::Records;
 use std::fmt;
 
 /// Maximum delay between requests. The delay doubles with each failure up to this value.
 const LONGEST_BACKOFF_MS: i64 = 1_000;
-/// Maximum size of a snapshot. The metadata of a larger one would not fit into memory.
-const LARGEST_SNAPSHOT: i64 = 1 << 31;
 
 /// A snapshot that is being fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -289,33 +286,19 @@ impl QuorumObserver {
     /// Handles the leader's response to a fetch. It has one of four things: an error, the point where the logs diverge,
     /// a snapshot to fetch instead, or records.
     fn take_in(&mut self, now: Timestamp, answer: &PartitionData, log: &dyn LocalLog) -> Result<Vec<Effect>, Fatal> {
-        let diverging = &answer.diverging_epoch;
-        let snapshot = SnapshotId {
-            end_offset: answer.snapshot_id.end_offset,
-            epoch: answer.snapshot_id.epoch,
-        };
         if answer.error_code != 0 {
-            Ok(self.refused(now, answer.error_code))
-        } else if diverging.epoch >= 0 {
-            let at = LogEnd {
-                offset: diverging.end_offset,
-                epoch: diverging.epoch,
-            };
-            self.truncate(now, at, log)
-        } else if snapshot.end_offset >= 0 || snapshot.epoch >= 0 {
-            self.begin_snapshot(now, snapshot)
-        } else {
-            Ok(self.append(now, answer, log))
+            return Ok(self.refused(now, answer.error_code));
+        }
+        match Fetched::of(answer) {
+            Fetched::Diverging(at) => self.truncate(now, at, log),
+            Fetched::Snapshot(id) => self.begin_snapshot(now, id),
+            Fetched::Records(records) => Ok(self.append(now, &records, answer.high_watermark, log)),
         }
     }
 
     /// Checks the fetched batches, and returns the effects that append them and move the high watermark.
-    fn append(&mut self, now: Timestamp, answer: &PartitionData, log: &dyn LocalLog) -> Vec<Effect> {
-        let records = match &answer.records {
-            Some(Records::Bytes(bytes)) => bytes.clone(),
-            _ => Bytes::new(),
-        };
-        let (batches, end) = match judge(&records, log.end(), self.epoch) {
+    fn append(&mut self, now: Timestamp, records: &Bytes, high_watermark: Offset, log: &dyn LocalLog) -> Vec<Effect> {
+        let (batches, end) = match judge(records, log.end(), self.epoch) {
             Ok(judged) => judged,
             Err(fault) => return self.refuse(now, fault),
         };
@@ -329,10 +312,10 @@ impl QuorumObserver {
         }
         // The leader reports -1 until it has committed a record of its own epoch. The local high watermark never goes
         // down.
-        if answer.high_watermark >= 0 {
-            self.first_told.get_or_insert(answer.high_watermark);
+        if high_watermark >= 0 {
+            self.first_told.get_or_insert(high_watermark);
         }
-        let told = answer.high_watermark.min(end.offset);
+        let told = high_watermark.min(end.offset);
         if told >= 0 && self.high_watermark.is_none_or(|known| told > known) {
             self.high_watermark = Some(told);
             effects.push(Effect::HighWatermark(told));
@@ -343,23 +326,8 @@ impl QuorumObserver {
     /// Truncates the local log to the point where it matches the leader's. `leaders` is the last epoch that both logs
     /// may share, and its end offset in the leader's log.
     fn truncate(&mut self, now: Timestamp, leaders: LogEnd, log: &dyn LocalLog) -> Result<Vec<Effect>, Fatal> {
-        let end = log.end();
-        let local = match leaders.epoch {
-            0 => end,
-            epoch => log.end_of_epoch(epoch),
-        };
-        // If the local log does not have that epoch, cut at the end of an earlier one. The next fetch compares again.
-        let to = if leaders.epoch == 0 || local.epoch == leaders.epoch {
-            local.offset.min(leaders.offset)
-        } else {
-            local.offset
-        };
-        let committed = self.committed();
-        if leaders.offset < committed || to < committed {
-            let to = to.min(leaders.offset);
-            return Err(Fatal::Truncation { to, committed });
-        }
-        if to >= end.offset {
+        let to = truncation_point(leaders, log, self.committed())?;
+        if to >= log.end().offset {
             return Ok(self.refuse(
                 now,
                 format_args!("the end of epoch {} at {to}, where this log ends", leaders.epoch),
@@ -423,17 +391,7 @@ impl QuorumObserver {
         let Some(Fetching { id, position }) = self.fetching else {
             return Vec::new();
         };
-        let bytes = match &part.unaligned_records {
-            Records::Bytes(bytes) => bytes.clone(),
-            Records::Files(_) => Bytes::new(),
-        };
-        let end = position.saturating_add(i64::try_from(bytes.len()).unwrap_or(i64::MAX));
-        let fits = (part.snapshot_id.end_offset, part.snapshot_id.epoch) == (id.end_offset, id.epoch)
-            && part.position == position
-            && !bytes.is_empty()
-            && end <= part.size
-            && part.size <= LARGEST_SNAPSHOT;
-        if part.error_code != 0 || !fits {
+        let Some(bytes) = next_part(part, id, position) else {
             // The leader may have deleted the snapshot in the meantime. The next fetch response will name a newer one.
             let gone = ErrorCode::from_code(part.error_code) == ErrorCode::SnapshotNotFound;
             let mut effects = match (gone, part.error_code) {
@@ -447,8 +405,9 @@ impl QuorumObserver {
             self.fetching = None;
             effects.push(Effect::SnapshotDropped(id));
             return effects;
-        }
+        };
         self.succeeded(now);
+        let end = position + bytes.len() as i64;
         let mut effects = vec![Effect::Snapshot { id, position, bytes }];
         if end < part.size {
             self.fetching = Some(Fetching { id, position: end });
@@ -469,24 +428,6 @@ impl QuorumObserver {
         self.unanswered(now);
         self.not_before = now + LONGEST_BACKOFF_MS;
     }
-}
-
-/// The data of the metadata log, if the response has exactly that. The metadata topic has a fixed id and only partition
-/// 0.
-fn only_partition(answer: &FetchResponse) -> Option<&PartitionData> {
-    let [topic] = &answer.responses[..] else { return None };
-    let [partition] = &topic.partitions[..] else {
-        return None;
-    };
-    (topic.topic_id == Uuid::ONE && partition.partition_index == 0).then_some(partition)
-}
-
-fn address(host: &str, port: i32) -> Option<Address> {
-    let valid = !host.is_empty() && (1..=i32::from(u16::MAX)).contains(&port);
-    valid.then(|| Address {
-        host: host.to_owned(),
-        port,
-    })
 }
 
 #[cfg(test)]

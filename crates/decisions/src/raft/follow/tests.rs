@@ -1,10 +1,13 @@
 use super::*;
 use crate::raft::entries::data_batch;
+use crate::raft::fetched::LARGEST_SNAPSHOT;
 use crate::raft::questions::Asker;
+use ottla_base::types::Uuid;
 use ottla_schema::fetch_response::{FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint};
 use ottla_schema::fetch_snapshot_response::{
     LeaderIdAndEpoch as SnapshotLeader, SnapshotId as WireSnapshotId, TopicSnapshot,
 };
+use ottla_schema::writer::Records;
 
 const TIMEOUT_MS: i64 = 2_000;
 const BACKOFF_MS: i64 = 20;
