@@ -31,6 +31,34 @@ pub enum Rule {
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.
     CopyCompacted,
+    /// Elections and commits of the metadata quorum need more than half of the voters.
+    NeedMajority,
+    /// A voter grants one vote in each epoch.
+    VoteOnce,
+    /// A voter still knows its vote after a restart.
+    RememberVotes,
+    /// A voter grants its vote only to a candidate whose log is at least as up to date as its own.
+    CompareLogsInVotes,
+    /// A controller shows its epoch and its vote to others only after they are on disk.
+    FlushQuorumState,
+    /// A controller flushes the files that its previous process has left before it relies on them.
+    FlushAtStart,
+    /// A controller flushes fetched metadata records before its next fetch confirms them.
+    FlushBeforeFetching,
+    /// The quorum leader counts and sends only records that it has flushed.
+    FlushBeforeCounting,
+    /// The quorum leader commits records of earlier epochs only together with one of its own epoch.
+    CommitOwnEpoch,
+    /// The quorum leader makes a follower truncate the records of an epoch that the leader does not have.
+    CompareEpochsInFetches,
+    /// A controller with a new disk does not count as the voter that had its node id (KIP-853).
+    CheckDirectoryIds,
+    /// The voter set changes only after the previous change is committed.
+    OneVoterChangeAtATime,
+    /// The quorum leader changes the voter set only after it has committed a record of its own epoch.
+    CommitBeforeVoterChange,
+    /// A voter set no longer counts when its record is truncated.
+    TruncateVoterSets,
 }
 
 /// Whether a rule applies. Outside of tests this is a constant, so the compiler removes the code for the other case.

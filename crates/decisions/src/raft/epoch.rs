@@ -65,9 +65,52 @@ pub fn begin_epoch(
     voters: Option<&VoterSet>,
     now: Timestamp,
 ) -> Bytes {
-    let mut records = vec![(ControlType::LeaderChange, leader_change(leader, &[leader], &[leader]))];
-    records.extend(voters.into_iter().flat_map(members_can_change));
-    batch(base_offset, leader_epoch, now, &records)
+    let elected = Elected {
+        leader,
+        voters: &[leader],
+        granting: &[leader],
+    };
+    elected.first_batch(base_offset, leader_epoch, voters, now)
+}
+
+/// The result of an election, as the LeaderChange record shows it.
+pub(crate) struct Elected<'a> {
+    pub leader: NodeId,
+    pub voters: &'a [NodeId],
+    /// The voters that have voted for the leader.
+    pub granting: &'a [NodeId],
+}
+
+impl Elected<'_> {
+    /// Builds the control batch with which the leader starts its epoch. `voters` is the voter set of a dynamic quorum,
+    /// if the log does not contain it yet.
+    pub fn first_batch(
+        &self,
+        base_offset: Offset,
+        leader_epoch: LeaderEpoch,
+        voters: Option<&VoterSet>,
+        now: Timestamp,
+    ) -> Bytes {
+        let change = leader_change(self.leader, self.voters, self.granting);
+        let mut records = vec![(ControlType::LeaderChange, change)];
+        records.extend(voters.into_iter().flat_map(members_can_change));
+        batch(base_offset, leader_epoch, now, &records)
+    }
+}
+
+/// Builds the control batch with a new voter set of a dynamic quorum.
+pub(crate) fn change_voters(
+    base_offset: Offset,
+    leader_epoch: LeaderEpoch,
+    voters: &VoterSet,
+    now: Timestamp,
+) -> Bytes {
+    batch(
+        base_offset,
+        leader_epoch,
+        now,
+        &[(ControlType::KraftVoters, voters.0.clone())],
+    )
 }
 
 /// Builds the control batch that upgrades kraft.version to 1. It contains the current voters; from then on they can

@@ -1,7 +1,10 @@
 //! The metadata quorum (KRaft): its persistent state, the records that start an epoch, the snapshot format, and the
-//! observer.
+//! state machines of its nodes.
 //!
 //! This module contains only formats and decisions. It does not access files or sockets.
+//!
+//! `replica/` is the whole protocol: a node that can vote, lead, follow and observe. Its front page describes how to
+//! use it.
 //!
 //! An observer is a node that copies the metadata log without being a voter, as every broker does. Begin with
 //! `follow.rs`, which decides what an observer asks next. `observers.rs` is the leader's view of them.
@@ -13,4 +16,5 @@ pub mod follow;
 pub mod observers;
 pub mod questions;
 pub mod quorum_state;
+pub mod replica;
 pub mod snapshot;

@@ -14,7 +14,7 @@ const MOST: usize = 1_000;
 /// replica.
 pub type ReplicaKey = (NodeId, Uuid);
 
-/// How far an observer has fetched.
+/// How far an observer or a voter has fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The observer has fetched everything below this offset.
@@ -26,6 +26,25 @@ pub struct Progress {
     log_end: Offset,
 }
 
+impl Progress {
+    /// The progress after a fetch from `offset`. `before` is the progress until then, if the replica has fetched before.
+    pub(crate) fn after_fetch(before: Option<Progress>, offset: Offset, log_end: Offset, now: Uptime) -> Progress {
+        let caught_up = if offset >= log_end {
+            Some(now)
+        } else {
+            // A replica that now has everything that existed at its previous fetch was caught up at that time.
+            let reached = before.filter(|before| before.log_end > 0 && offset >= before.log_end);
+            reached.map(|before| before.last_fetch)
+        };
+        Progress {
+            end_offset: offset,
+            last_fetch: before.map_or(now, |before| before.last_fetch.max(now)),
+            last_caught_up: before.and_then(|before| before.last_caught_up).max(caught_up),
+            log_end,
+        }
+    }
+}
+
 /// The observers that fetched recently.
 #[derive(Debug, Default)]
 pub struct Observers(BTreeMap<ReplicaKey, Progress>);
@@ -33,24 +52,23 @@ pub struct Observers(BTreeMap<ReplicaKey, Progress>);
 impl Observers {
     /// Records a fetch. An observer that fetches from `offset` has everything before it.
     pub fn fetched(&mut self, replica: ReplicaKey, offset: Offset, log_end: Offset, now: Uptime) {
+        let progress = Progress::after_fetch(self.get(replica), offset, log_end, now);
+        self.insert(replica, progress, now);
+    }
+
+    pub(crate) fn get(&self, replica: ReplicaKey) -> Option<Progress> {
+        self.0.get(&replica).copied()
+    }
+
+    pub(crate) fn insert(&mut self, replica: ReplicaKey, progress: Progress, now: Uptime) {
         if !self.0.contains_key(&replica) {
             self.make_room(now);
         }
-        let known = self.0.entry(replica).or_insert(Progress {
-            end_offset: offset,
-            last_fetch: now,
-            last_caught_up: None,
-            log_end: 0,
-        });
-        if offset >= log_end {
-            known.last_caught_up = known.last_caught_up.max(Some(now));
-        } else if known.log_end > 0 && offset >= known.log_end {
-            // The observer now has everything that existed at its previous fetch, so it was caught up at that time.
-            known.last_caught_up = known.last_caught_up.max(Some(known.last_fetch));
-        }
-        known.end_offset = offset;
-        known.last_fetch = known.last_fetch.max(now);
-        known.log_end = log_end;
+        self.0.insert(replica, progress);
+    }
+
+    pub(crate) fn remove(&mut self, replica: ReplicaKey) -> Option<Progress> {
+        self.0.remove(&replica)
     }
 
     /// Makes room for one more observer: removes the silent ones, and if that is not enough, the one that fetched

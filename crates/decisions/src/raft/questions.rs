@@ -14,9 +14,9 @@ use ottla_schema::fetch_snapshot_request::{
 pub const TOPIC: &str = "__cluster_metadata";
 /// First Fetch version that contains the follower's directory id (Kafka 3.9, KIP-853). Its response also contains the
 /// leader's address.
-const FIRST_FETCH: i16 = 17;
-const LAST_FETCH: i16 = 18;
-const LAST_SNAPSHOT: i16 = 1;
+pub(crate) const FIRST_FETCH: i16 = 17;
+pub(crate) const LAST_FETCH: i16 = 18;
+pub(crate) const LAST_SNAPSHOT: i16 = 1;
 
 /// The node that sends the requests.
 #[derive(Clone, Debug)]
