@@ -360,3 +360,6 @@ impl Replica {
         i16::from(self.log.voters().is_some())
     }
 }
+
+#[cfg(test)]
+mod tests;
