@@ -83,11 +83,12 @@ impl Replica {
     }
 
     pub(super) fn own_entry_answered(&mut self, call: &Call, response: &Response) {
-        use ErrorCode::{DuplicateVoter, FencedLeaderEpoch, NotLeaderOrFollower, RequestTimedOut, VoterNotFound};
         match response.error() {
             ErrorCode::None | ErrorCode::UnsupportedVersion => self.stop_reporting(),
             // These pass by themselves, and the next check asks again if that is still necessary.
-            RequestTimedOut | DuplicateVoter | VoterNotFound | NotLeaderOrFollower | FencedLeaderEpoch => {}
+            ErrorCode::RequestTimedOut | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound => {}
+            // The next fetch finds the new leader.
+            ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch => {}
             error => self.complain(call, format_args!("{} to a change of this voter", error.name())),
         }
         if let Response::UpdateRaftVoter(response) = response {
