@@ -141,3 +141,18 @@ impl Outbox {
         std::mem::take(&mut self.ready)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flush_that_began_before_a_truncation_does_not_cover_the_records_after_it() {
+        let mut outbox = Outbox::default();
+        outbox.require(Durability::BeforeCounting);
+        outbox.flush_if_needed(Uptime(0), 10);
+        outbox.write(Write::Truncate(4), Durability::BeforeSpeaking);
+        outbox.flush_completed();
+        assert_eq!((outbox.flushed_end(), outbox.may_speak()), (4, false));
+    }
+}

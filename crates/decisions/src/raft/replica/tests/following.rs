@@ -178,6 +178,18 @@ fn a_follower_truncates_to_the_last_point_that_both_logs_may_share() {
 }
 
 #[test]
+fn a_truncation_is_flushed_before_the_next_fetch() {
+    let mut node = Node::with_log(&[1, 1]).following(1, 5);
+    let (call, _) = node.take_fetch(1);
+    node.is_disk_slow = true;
+    node.sent.clear();
+    node.step(Event::Response(call, Ok(diverging((1, 1)))));
+    assert!(node.sent.is_empty());
+    node.complete_flush();
+    assert_eq!(position(&node.take_fetch(1).1), (1, 1));
+}
+
+#[test]
 fn a_leader_that_would_remove_committed_records_is_fatal() {
     for (response, expected) in [
         (diverging((1, 1)), Fatal::Truncation { to: 1, committed: 2 }),
