@@ -7,7 +7,7 @@
 //! - `controller`: turns admin requests and broker heartbeats into metadata records.
 //! - `group`: the group coordinator, with both rebalance protocols and the committed offsets.
 //! - `transaction`: the transaction coordinator.
-//! - `raft`: the formats of the metadata log, and how an observer follows that log.
+//! - `raft`: the formats of the metadata log, and the protocol by which nodes agree on that log.
 //! - `auth`: SASL logins and ACLs.
 //! - `quota`: how much a client may use, and how long it is throttled.
 #![cfg_attr(test, allow(clippy::too_many_lines))]

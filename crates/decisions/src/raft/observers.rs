@@ -27,7 +27,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// The progress after a fetch from `offset`. `before` is the progress until then, if the replica has fetched before.
+    /// The progress after a fetch from `offset`. `before` is `None` for the first fetch of a replica.
     pub(crate) fn after_fetch(before: Option<Progress>, offset: Offset, log_end: Offset, now: Uptime) -> Progress {
         let caught_up = if offset >= log_end {
             Some(now)

@@ -25,7 +25,7 @@ use ottla_schema::fetch_snapshot_response::FetchSnapshotResponse;
 
 /// The state of a follower.
 pub struct Following {
-    /// The leader counts as alive until this time. `None` before it has answered a fetch, and when it is known to be gone.
+    /// The leader counts as alive until this time. `None` if it has not answered yet, or is known to be gone.
     pub trusted_until: Option<Uptime>,
     /// Whether the log reached the leader's high watermark with the last fetch.
     pub is_caught_up: bool,

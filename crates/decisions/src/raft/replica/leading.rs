@@ -35,7 +35,7 @@ pub struct Leading {
     pub change: Option<VoterChange>,
 }
 
-/// What the leader knows about another voter.
+/// The leader's view of another voter.
 pub struct Follower {
     /// The key in the voter set.
     pub key: ReplicaKey,
@@ -45,7 +45,7 @@ pub struct Follower {
     last_contact: Uptime,
     /// When BeginQuorumEpoch is sent, unless the voter fetches before.
     pub announce_at: Uptime,
-    /// What a static voter has said about itself with UpdateRaftVoter. The upgrade to kraft.version 1 needs it.
+    /// The entry that a static voter has sent with UpdateRaftVoter. The upgrade to kraft.version 1 needs it.
     pub reported: Option<Voter>,
 }
 

@@ -157,7 +157,7 @@ impl Unfilled {
     }
 }
 
-/// What a message says about the epoch and its leader.
+/// The epoch and its leader according to a message.
 pub(super) struct LeaderHint {
     pub epoch: LeaderEpoch,
     /// -1 if the sender knows no leader.

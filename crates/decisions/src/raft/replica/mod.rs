@@ -12,10 +12,10 @@
 //!
 //! # Which action comes before which
 //!
-//! - `Write`, `ReplyWithBytes`, `Commit`, `Announce` and `Stopped` take effect in their order, also from one step to the
-//!   next. They may run on another thread while the replica takes more events.
-//! - `ReplyWithBytes` must have *copied* the records before a later `Truncate` or `InstallSnapshot` begins. A range of a
-//!   file that is sent later could contain the records of another leader by then.
+//! - `Write`, `ReplyWithBytes`, `Commit`, `Announce` and `Stopped` take effect in their order, also from one step to
+//!   the next. They may run on another thread while the replica takes more events.
+//! - `ReplyWithBytes` must have *copied* the records before a later `Truncate` or `InstallSnapshot` begins. A range of
+//!   a file that is sent later could contain the records of another leader by then.
 //! - `Flush` begins after all earlier writes. Later actions need not wait for it.
 //! - `Send`, `Reply` and `Warn` wait for nothing. The replica gives out no message, `Commit` or `Announce` before the
 //!   writes that it relies on are reported as flushed (`outbox.rs`).
@@ -41,7 +41,7 @@
 //!
 //! # Differences from Kafka
 //!
-//! All of them only change when a node acts, not what its messages mean.
+//! None of them changes what a message means.
 //!
 //! - A follower whose leader has resigned or refuses connections grants pre-votes, and soon asks for them itself.
 //! - Followers that lose their leader stand one after the other, in the order of their ids.
@@ -49,6 +49,7 @@
 //! - A leader sends only flushed records, and resigns if a flush hangs.
 //! - A removed voter can be elected until it knows that its removal is committed.
 //! - A new voter must have been caught up within the last seconds, not at any time.
+//! - Two leaders in one epoch cause a warning, and the message is refused. Kafka ends its process.
 //! - A candidate that restarts does not continue its election.
 
 mod announcing;

@@ -1,4 +1,4 @@
-//! What the replica remembers about its log: where each epoch begins, the snapshots, and the voter sets.
+//! The outline of the replica's log: where each epoch ends, the snapshots, and the voter sets.
 //!
 //! The replica updates the outline when it asks for a write. So it never reads a file, and never waits for one.
 

@@ -28,7 +28,7 @@ pub enum Role {
     Resigned(Resigning),
 }
 
-/// What a replica must remember across a restart. Within an epoch, the leader and the vote are set at most once.
+/// The state that must survive a restart. Within an epoch, the leader and the vote are set at most once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Election {
     pub epoch: LeaderEpoch,
@@ -62,7 +62,7 @@ impl Election {
 impl Replica {
     /// Takes the first role after a start.
     pub(super) fn resume(&mut self) {
-        // A killed process leaves writes in the page cache. They can be read, but a power failure would still lose them.
+        // A killed process leaves writes in the page cache. They can be read, but a power failure would lose them.
         if holds(Rule::FlushAtStart) {
             self.outbox.require(Durability::BeforeSpeaking);
         }
@@ -242,7 +242,7 @@ impl Replica {
         address_on(std::slice::from_ref(self.leader_endpoint(listener)?), listener)
     }
 
-    /// What a response on this listener says about the leader.
+    /// The epoch and the leader for a response on this listener.
     pub(super) fn hint(&self, listener: &str) -> LeaderHint {
         // Kafka's controllers end their process if they are told of a leader for which they find no address.
         let can_be_found = self.leader_endpoint(&self.settings.listener).is_some();

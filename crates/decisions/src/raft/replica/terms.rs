@@ -150,7 +150,7 @@ pub enum Write {
     InstallSnapshot(SnapshotId, Bytes),
 }
 
-/// Who leads the quorum, as far as the rest of the node should know.
+/// The leader of the quorum, as far as the rest of the node should know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
     Unknown(LeaderEpoch),

@@ -12,7 +12,7 @@ use ottla_base::system::seeded::SplitMix;
 use ottla_schema::Message;
 use ottla_schema::wire::Reader;
 
-/// Overwrites a few bytes of the encoded message with extreme values. Returns it unchanged if it cannot be decoded then.
+/// Overwrites some bytes of the message with extreme values. Keeps the original if that cannot be read.
 fn garbled<M: Message>(message: M, random: &mut SplitMix) -> M {
     let mut bytes = message.to_bytes(M::LAST_VERSION).to_vec();
     let (first, rest) = [(0, 0), (0x7f, 0xff), (0xff, 0xff), (0x80, 0), (random.draw() as u8, 0)][random.below(5)];

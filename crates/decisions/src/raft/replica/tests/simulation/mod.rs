@@ -1,7 +1,7 @@
 //! Whole quorums under random faults. A seed determines everything that happens.
 //!
-//! `OTTLA_RAFT_SEEDS=1000..2000` tries other seeds, and `OTTLA_RAFT_TRACE=1` prints all events. `faults.rs` decides what
-//! happens, `world.rs` lets it happen, and `checks.rs` has the invariants.
+//! `OTTLA_RAFT_SEEDS=1000..2000` tries other seeds, and `OTTLA_RAFT_TRACE=1` prints all events. `faults.rs` decides
+//! what happens, `world.rs` lets it happen, and `checks.rs` has the invariants.
 
 mod checks;
 mod faults;
