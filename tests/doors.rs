@@ -79,6 +79,7 @@ const DOORS: &[(&str, &[&str])] = &[
             "quorum",
             "replication",
             "session",
+            "raft",
         ],
     ),
     (
@@ -124,6 +125,7 @@ const DOORS: &[(&str, &[&str])] = &[
             "replication",
             "services",
             "session",
+            "raft",
         ],
     ),
     ("client", &["peers", "protocol"]),

@@ -1,14 +1,16 @@
 //! An observer of the metadata quorum, told anything in any order.
 
 use bytes::Bytes;
+use ottla_base::clock::Uptime;
 use ottla_base::config::voters::Address;
 use ottla_base::record::batches;
 use ottla_base::types::{LeaderEpoch, Offset, Uuid};
 use ottla_decisions::raft::entries::data_batch;
-use ottla_decisions::raft::follow::{
-    Answer, Effect, LocalLog, LogEnd, ObserverSettings, Question, QuorumObserver, Step,
-};
 use ottla_decisions::raft::questions::Asker;
+use ottla_decisions::raft::replica::{
+    Action, CallId, Event, Failure, LogEnd, LogOutline, Now, Replica, Request, Response, Settings, Write,
+};
+use ottla_decisions::raft::snapshot::SnapshotId as Start;
 use ottla_schema::fetch_response::{
     EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
 };
@@ -19,43 +21,20 @@ use ottla_schema::writer::Records;
 /// Bytes that one answer is made of.
 const STEP: usize = 12;
 
-/// The epochs of all records from `start` on.
-#[derive(Default)]
-struct Log {
-    start: Offset,
-    before: LeaderEpoch,
-    epochs: Vec<LeaderEpoch>,
-}
-
-impl LocalLog for Log {
-    fn end(&self) -> LogEnd {
-        LogEnd {
-            offset: self.start + self.epochs.len() as Offset,
-            epoch: self.epochs.last().copied().unwrap_or(self.before),
-        }
-    }
-
-    fn end_of_epoch(&self, epoch: LeaderEpoch) -> LogEnd {
-        let count = self.epochs.partition_point(|held| *held <= epoch);
-        LogEnd {
-            offset: self.start + count as Offset,
-            epoch: count.checked_sub(1).map_or(self.before, |last| self.epochs[last]),
-        }
-    }
-}
-
 /// State that the node would keep for the state machine.
 #[derive(Default)]
 struct Hands {
-    log: Log,
+    /// The epoch of each record in the log.
+    epochs: Vec<LeaderEpoch>,
     epoch: LeaderEpoch,
     high_watermark: Offset,
-    snapshot: Option<(Offset, i64)>,
+    is_flushing: bool,
+    asked: Option<(CallId, Request)>,
 }
 
-pub fn follow(data: &[u8]) {
+fn settings() -> Settings {
     let at = |port| Address { host: "h".into(), port };
-    let rules = ObserverSettings {
+    Settings {
         asker: Asker {
             node_id: 7,
             cluster_id: "cluster".into(),
@@ -64,93 +43,95 @@ pub fn follow(data: &[u8]) {
             fetch_bytes: 1 << 20,
             snapshot_bytes: 1 << 20,
         },
+        listener: "CONTROLLER".into(),
+        endpoints: Vec::new(),
+        static_voters: Vec::new(),
         servers: vec![at(1), at(2)],
-        voters: Vec::new(),
+        auto_join: false,
+        election_timeout_ms: 1_000,
+        election_backoff_max_ms: 1_000,
         fetch_timeout_ms: 2_000,
+        request_timeout_ms: 2_000,
         retry_backoff_ms: 20,
+    }
+}
+
+pub fn follow(data: &[u8]) {
+    let mut now = Now {
+        uptime: Uptime(0),
+        date: 0,
     };
-    let mut follower = QuorumObserver::new(rules, 0, 0);
+    let mut replica = Replica::new(settings(), None, LogOutline::starting_at(Start::FORMATTED), now, 1);
     let mut hands = Hands::default();
-    let mut now = 0;
-    for step in data.chunks_exact(STEP) {
-        let question = loop {
-            match follower.next(now, &hands.log) {
-                Step::Ask(_, question) => break question,
-                Step::WaitUntil(until) => {
-                    assert!(until > now && until <= now + 1_000, "it waits, and not for ever");
-                    now = until;
-                }
-            }
+    let mut steps = data.chunks_exact(STEP);
+    loop {
+        let event = if std::mem::take(&mut hands.is_flushing) {
+            Event::Flushed
+        } else if let Some((call, request)) = hands.asked.take() {
+            let Some(step) = steps.next() else { return };
+            now.uptime = now.uptime + i64::from(step[0] & 3) * 700;
+            Event::Response(call, hands.answer(step, &request))
+        } else {
+            let until = replica.deadline().expect("it asks again");
+            assert!(until <= now.uptime + 2_000, "it does not wait for ever");
+            now.uptime = now.uptime.max(until);
+            Event::Timer
         };
-        now += i64::from(step[0] & 3) * 700;
-        if step[0] & 4 != 0 {
-            follower.unanswered(now);
-            continue;
-        }
-        let answer = match question {
-            Question::Fetch(_) => Answer::Fetch(fetched(step, &hands.log)),
-            Question::Snapshot(request) => {
-                let asked = &request.topics[0].partitions[0];
-                Answer::Snapshot(part(
-                    step,
-                    (asked.snapshot_id.end_offset, asked.snapshot_id.epoch),
-                    asked.position,
-                ))
-            }
-        };
-        let Ok(effects) = follower.answered(now, answer, &hands.log) else {
-            return;
-        };
-        effects
-            .into_iter()
-            .for_each(|effect| hands.carry_out(effect, &mut follower));
-        assert_eq!(follower.epoch(), hands.epoch);
+        let Ok(actions) = replica.step(now, event) else { return };
+        actions.into_iter().for_each(|action| hands.carry_out(action));
+        assert_eq!(
+            (replica.status().epoch, replica.status().log_end),
+            (hands.epoch, hands.end())
+        );
     }
 }
 
 impl Hands {
-    fn carry_out(&mut self, effect: Effect, follower: &mut QuorumObserver) {
-        match effect {
-            Effect::Leader { epoch, .. } => {
-                assert!(epoch >= self.epoch, "epochs never go back");
-                self.epoch = epoch;
+    fn end(&self) -> LogEnd {
+        LogEnd {
+            offset: self.epochs.len() as Offset,
+            epoch: self.epochs.last().copied().unwrap_or(0),
+        }
+    }
+
+    fn answer(&self, step: &[u8], request: &Request) -> Result<Response, Failure> {
+        match request {
+            _ if step[0] & 4 != 0 => Err(Failure::NoResponse),
+            Request::FetchSnapshot(request) => {
+                let asked = &request.topics[0].partitions[0];
+                let id = (asked.snapshot_id.end_offset, asked.snapshot_id.epoch);
+                Ok(Response::FetchSnapshot(part(step, id, asked.position)))
             }
-            Effect::Append {
-                batches: bytes,
-                leader_epoch,
-            } => {
-                assert_eq!(leader_epoch, self.epoch);
+            _ => Ok(Response::Fetch(fetched(step, self.end()))),
+        }
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        match action {
+            Action::Write(Write::QuorumState(state)) => {
+                assert!(state.leader_epoch >= self.epoch, "epochs never go back");
+                self.epoch = state.leader_epoch;
+            }
+            Action::Write(Write::Append(bytes)) => {
                 for batch in batches(&bytes) {
-                    assert_eq!(batch.header.base_offset, self.log.end().offset);
-                    assert!((self.log.end().epoch..=leader_epoch).contains(&batch.header.leader_epoch));
-                    let count = batch.header.count as usize;
-                    self.log.epochs.extend(vec![batch.header.leader_epoch; count]);
+                    assert_eq!(batch.header.base_offset, self.end().offset);
+                    assert!((self.end().epoch..=self.epoch).contains(&batch.header.leader_epoch));
+                    self.epochs
+                        .extend(vec![batch.header.leader_epoch; batch.header.count as usize]);
                 }
             }
-            Effect::Truncate(to) => {
-                assert!((self.high_watermark..self.log.end().offset).contains(&to));
-                // Only snapshots make a log begin later, and they are committed.
-                self.log.epochs.truncate((to - self.log.start) as usize);
+            Action::Write(Write::Truncate(to)) => {
+                assert!((self.high_watermark..self.end().offset).contains(&to));
+                self.epochs.truncate(to as usize);
             }
-            Effect::HighWatermark(offset) => {
-                assert!(offset >= self.high_watermark && offset <= self.log.end().offset);
+            Action::Write(Write::InstallSnapshot(..)) => panic!("these bytes are no snapshot"),
+            Action::Commit(offset) => {
+                assert!(offset >= self.high_watermark && offset <= self.end().offset);
                 self.high_watermark = offset;
             }
-            Effect::Snapshot { id, position, bytes } => {
-                let held = self.snapshot.filter(|_| position > 0).map_or(0, |(_, length)| length);
-                assert_eq!(held, position);
-                self.snapshot = Some((id.end_offset, position + bytes.len() as i64));
-            }
-            Effect::SnapshotDropped(_) => self.snapshot = None,
-            Effect::SnapshotComplete(id) => {
-                assert!(id.end_offset >= self.high_watermark && id.epoch <= self.epoch);
-                let (start, before) = (id.end_offset, id.epoch);
-                let epochs = Vec::new();
-                self.log = Log { start, before, epochs };
-                (self.high_watermark, self.snapshot) = (start, None);
-                follower.snapshot_installed(id);
-            }
-            Effect::Warn(_) => {}
+            Action::Flush => self.is_flushing = true,
+            Action::Send { call, request, .. } => self.asked = Some((call, request)),
+            _ => {}
         }
     }
 }
@@ -171,8 +152,7 @@ fn error(byte: u8) -> i16 {
     [0, 0, 0, 0, 6, 74, 75, 104, 98, 99, -1, 42][usize::from(byte) % 12]
 }
 
-fn fetched(step: &[u8], log: &Log) -> FetchResponse {
-    let end = log.end();
+fn fetched(step: &[u8], end: LogEnd) -> FetchResponse {
     let records = match step[11] & 3 {
         0 => Bytes::new(),
         1 => Bytes::copy_from_slice(step),

@@ -668,7 +668,7 @@ fn a_controller_answers_api_versions_and_describe_cluster() {
 }
 
 #[test]
-fn add_raft_voter_is_refused_because_only_a_sole_voter_is_supported() {
+fn a_controller_that_cannot_be_reached_is_not_added_as_a_voter() {
     let folder = TestFolder::make();
     let (_node, mut client) = started(&folder);
     let listener = voter::Listener {
@@ -685,14 +685,8 @@ fn add_raft_voter_is_refused_because_only_a_sole_voter_is_supported() {
     };
     let answer: AddRaftVoterResponse = client.call(1, &request).unwrap();
     let said = answer.error_message.unwrap_or_default();
-    assert_eq!(answer.error_code, 35, "{said}");
-    for words in [
-        "ReplicaKey(id=7, ",
-        "[ReplicaKey(id=100, ",
-        "works only as the sole voter",
-    ] {
-        assert!(said.contains(words), "{words} is not in {said}");
-    }
+    assert_eq!(answer.error_code, 7, "{said}");
+    assert_eq!(described(&mut client).topics[0].partitions[0].current_voters.len(), 1);
 }
 
 /// Apache Kafka's controller exits in this case.

@@ -4,17 +4,15 @@
 //! observer:: -- --test-threads 1`. `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the
 //! controllers.
 
-use crate::remote_log::first_high_watermark;
-use ottla_base::clock::SystemClock;
+use crate::remote_log::{first_high_watermark, observe};
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::tls::Security;
 use ottla_base::types::Uuid;
 use ottla_decisions::metadata::{Changes, Image};
-use ottla_disk::log::LogLocation;
 use ottla_node::quorum::metadata_log::MetadataLog;
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
-use ottla_node::quorum::remote_log::{RemoteHandle, RemoteLog, RemoteSettings};
+use ottla_node::quorum::replica::{Quorum, QuorumHandle};
 use ottla_remote::peers::connection::Connection;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreateTopicsResponse;
@@ -188,7 +186,7 @@ impl Drop for Kafka {
 }
 
 struct Following {
-    log: RemoteLog,
+    log: Quorum,
     published: Arc<Published>,
 }
 
@@ -205,16 +203,14 @@ impl Following {
         let all = own.iter().chain(more);
         let all = all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let config = BrokerConfig::from_properties(&all.collect()).unwrap();
-        let settings = RemoteSettings::new(&config, cluster_id, DIRECTORY);
-        let place = LogLocation::alone(folder.join("__cluster_metadata-0"), "__cluster_metadata", 0, Uuid::ONE);
-        let log = RemoteLog::start(place, settings, SystemClock::start().unwrap()).unwrap();
+        let log = observe(folder, &config, cluster_id, DIRECTORY);
         let published = Arc::new(Published::default());
         let observer = Observer::new(Arc::new(log.handle()));
         tokio::spawn(observer.run(Arc::new(Nobody), published.clone()));
         Following { log, published }
     }
 
-    fn handle(&self) -> RemoteHandle {
+    fn handle(&self) -> QuorumHandle {
         self.log.handle()
     }
 

@@ -2,7 +2,7 @@
 
 use crate::support::TestFolder;
 use bytes::Bytes;
-use ottla_base::clock::SystemClock;
+use ottla_base::clock::{Clock, SystemClock};
 use ottla_base::config::BrokerConfig;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
@@ -10,8 +10,10 @@ use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
 use ottla_decisions::raft::entries::data_batch;
 use ottla_disk::log::LogLocation;
+use ottla_node::quorum::metadata_files::StoreSettings;
 use ottla_node::quorum::metadata_log::{MetadataLog, MetadataRead};
-use ottla_node::quorum::remote_log::{RemoteLog, RemoteSettings};
+use ottla_node::quorum::metadata_store::MetadataStore;
+use ottla_node::quorum::replica::{Identity, Quorum};
 use ottla_schema::Message;
 use ottla_schema::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use ottla_schema::fetch_request::FetchRequest;
@@ -21,6 +23,7 @@ use ottla_schema::fetch_response::{
 use ottla_schema::no_op_record::NoOpRecord;
 use ottla_schema::wire::Reader;
 use ottla_schema::writer::Records;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -158,7 +161,7 @@ pub async fn first_high_watermark(log: &impl MetadataLog) -> Option<i64> {
 struct Folder(TestFolder);
 
 impl Folder {
-    fn follow(&self, servers: &[u16]) -> RemoteLog {
+    fn follow(&self, servers: &[u16]) -> Quorum {
         let servers: Vec<_> = servers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let own = [
             ("node.id", "7"),
@@ -169,10 +172,23 @@ impl Folder {
         ];
         let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let config = BrokerConfig::from_properties(&own.into()).unwrap();
-        let settings = RemoteSettings::new(&config, "cluster", Uuid([7; 16]));
-        let place = LogLocation::alone(self.0.join("__cluster_metadata-0"), "__cluster_metadata", 0, Uuid::ONE);
-        RemoteLog::start(place, settings, SystemClock::start().unwrap()).unwrap()
+        observe(self.0.path(), &config, "cluster", Uuid([7; 16]))
     }
+}
+
+/// Starts the replica of a node that is only a broker.
+pub fn observe(folder: &Path, config: &BrokerConfig, cluster_id: &str, directory: Uuid) -> Quorum {
+    let place = LogLocation::alone(folder.join("__cluster_metadata-0"), "__cluster_metadata", 0, Uuid::ONE);
+    let clock = SystemClock::start().unwrap();
+    let opened = MetadataStore::open_or_discard(place, StoreSettings::new(config), clock.now()).unwrap();
+    let identity = Identity {
+        cluster_id: cluster_id.into(),
+        features: Default::default(),
+        endpoints: Vec::new(),
+        directory,
+        seed: [7; 32],
+    };
+    Quorum::start(opened, identity, config, clock)
 }
 
 fn batch(base: Offset, epoch: LeaderEpoch) -> (Offset, Bytes) {
@@ -183,14 +199,14 @@ fn batch(base: Offset, epoch: LeaderEpoch) -> (Offset, Bytes) {
 }
 
 /// Offsets and epochs of all batches that can be read.
-fn readable(log: &RemoteLog) -> Vec<(Offset, LeaderEpoch)> {
+fn readable(log: &Quorum) -> Vec<(Offset, LeaderEpoch)> {
     match log.handle().read(0) {
         MetadataRead::Batches(batches) => batches.iter().map(|batch| (batch.base_offset, batch.epoch)).collect(),
         MetadataRead::Snapshot(_) => panic!("so little is not worth an image"),
     }
 }
 
-async fn committed(log: &RemoteLog, end: Offset) {
+async fn committed(log: &Quorum, end: Offset) {
     let mut high_watermark = log.handle().news();
     let reached = high_watermark.wait_for(|known| *known >= end);
     tokio::time::timeout(PATIENCE, reached).await.unwrap().unwrap();
@@ -224,12 +240,7 @@ async fn uncommitted_metadata_records_are_hidden_and_may_be_replaced_by_a_new_le
 
 #[tokio::test]
 async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
-    let wanted = |log: RemoteLog| async move {
-        let failed = log.handle().failed().await.to_string();
-        let mut high_watermark = log.handle().news();
-        while high_watermark.changed().await.is_ok() {}
-        failed
-    };
+    let wanted = |log: Quorum| async move { log.handle().failed().await.to_string() };
     let folder = Folder(TestFolder::make());
     let controller = Controller::start((1, 1)).await;
     let later = data_batch(1, 1, 1_000, [Bytes::from_static(&[1, 99, 3])].iter());

@@ -6,21 +6,27 @@
 use crate::scene::{NOW, Scene};
 use ottla_base::clock::ManualClock;
 use ottla_base::config::BrokerConfig;
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
+use ottla_base::record::batches;
+use ottla_base::types::{Offset, Uuid};
 use ottla_decisions::controller::{Controller, Moment, Outcome};
-use ottla_decisions::metadata::{Changes, ConfigResource, Image, ResourceKind, VersionRange, feature};
+use ottla_decisions::metadata::{
+    Changes, ConfigResource, Endpoint, Image, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature,
+};
+use ottla_decisions::raft::questions::{Asker, Position};
+use ottla_decisions::raft::snapshot::{SnapshotBuilder, SnapshotHead};
 use ottla_disk::log::LogLocation;
-use ottla_node::quorum::active_controller::{Identity, Quorum, QuorumHandle};
-use ottla_node::quorum::metadata_store::{MetadataStore, Opened, StoreSettings, TOPIC};
+use ottla_node::quorum::metadata_files::StoreSettings;
+use ottla_node::quorum::metadata_store::{MetadataStore, Opened, TOPIC};
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
-use ottla_node::quorum::serving::{FollowerFetch, Next};
+use ottla_node::quorum::replica::{Identity, Quorum, QuorumHandle};
 use ottla_schema::config_record::ConfigRecord;
 use ottla_schema::feature_level_record::FeatureLevelRecord;
+use ottla_schema::fetch_response::FetchResponse;
+use ottla_schema::writer::Records;
 use shuttle::rand::{Rng, thread_rng};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const NODE: NodeId = 1;
 const CLIENTS: usize = 3;
 const COMMANDS: usize = 3;
 /// The cluster-wide broker config that holds the counter.
@@ -33,17 +39,17 @@ pub fn run(scene: &Scene) {
     let ended = Arc::new(AtomicBool::new(false));
     scene.let_time_pass(&ended);
     let clock = Arc::new(ManualClock::at(NOW));
-    let quorum = Quorum::start(open(scene, &config), identity(), &config, clock).expect("a quorum that starts");
+    write_bootstrap(scene);
+    let quorum = Quorum::start(open(scene, &config), identity(), &config, clock);
     let mut acknowledged = shuttle::future::block_on(live(quorum));
     ended.store(true, Ordering::Relaxed);
 
     acknowledged.sort_unstable();
     let are_distinct = acknowledged.windows(2).all(|pair| pair[0] < pair[1]);
     assert!(are_distinct, "two decisions saw the same state: {acknowledged:?}");
-    let (greatest, stored) = (
-        acknowledged.pop().unwrap_or(0),
-        count(open(scene, &config).replay.image()),
-    );
+    let store = open(scene, &config).store;
+    store.commit(store.end_offset()).expect("a log that can be applied");
+    let (greatest, stored) = (acknowledged.pop().unwrap_or(0), count(store.committed().image()));
     assert!(
         stored >= greatest,
         "{greatest} was acknowledged, and the next start has {stored}"
@@ -53,11 +59,11 @@ pub fn run(scene: &Scene) {
 /// Runs all tasks and stops the quorum once the first client has finished. Returns the acknowledged counts.
 async fn live(quorum: Quorum) -> Vec<u32> {
     let handle = quorum.handle();
+    handle.leader().wait_for(Option::is_some).await.expect("a leader");
     let published = Arc::new(Published::default());
     let observer = Observer::new(Arc::new(handle.clone()));
     let observer = shuttle::future::spawn(observer.run(Arc::new(Flushed(handle.clone())), published.clone()));
-    let follower = handle.clone();
-    let follower = shuttle::thread::spawn(move || follow(&follower));
+    let follower = shuttle::future::spawn(follow(handle.clone()));
     let mut clients = (0..CLIENTS)
         .map(|_| shuttle::future::spawn(ask(handle.clone(), published.clone())))
         .collect::<Vec<_>>()
@@ -69,7 +75,7 @@ async fn live(quorum: Quorum) -> Vec<u32> {
     for client in clients {
         acknowledged.extend(client.await.expect("a client is never aborted"));
     }
-    follower.join().expect("the follower ends");
+    follower.await.expect("the follower ends");
     observer.abort();
     acknowledged
 }
@@ -121,32 +127,38 @@ impl ImageListener for Flushed {
 }
 
 /// Fetches the metadata log as another node does, until the quorum stops.
-fn follow(handle: &QuorumHandle) {
-    let epoch = handle.status().leader_epoch;
+async fn follow(handle: QuorumHandle) {
+    let epoch = handle.status().epoch;
+    let asker = Asker {
+        node_id: -1,
+        cluster_id: "cluster".into(),
+        directory: Uuid::ZERO,
+        max_wait_ms: 1_000,
+        fetch_bytes: 1 << 20,
+        snapshot_bytes: 1 << 20,
+    };
     let mut offset = 0;
     loop {
-        let fetch = FollowerFetch {
-            replica_id: NODE + 1,
-            directory: Uuid::ZERO,
+        let fetch = asker.fetch(Position {
             leader_epoch: epoch,
             offset,
             last_epoch: if offset == 0 { 0 } else { epoch },
-            max_bytes: 1 << 20,
+            high_watermark: Offset::MAX,
+        });
+        let answer: Option<FetchResponse> = handle.ask("CONTROLLER", fetch).await.ok();
+        let served = answer.and_then(|mut answer| answer.responses.pop()?.partitions.pop());
+        let Some(served) = served.filter(|served| served.error_code == 0) else {
+            return;
         };
-        let served = match handle.serve_fetch(&fetch) {
-            Err(ErrorCode::BrokerNotAvailable) => return,
-            served => served.expect("a fetch that is served"),
-        };
-        offset = match served.next {
-            Next::Append(_) => served.high_watermark.max(offset),
-            Next::Load { end_offset, .. } => end_offset,
-            Next::Truncate { end_offset, .. } => panic!("a follower at {offset} must truncate to {end_offset}"),
-        };
+        assert!(served.diverging_epoch.epoch < 0, "a follower at {offset} must truncate");
+        offset = offset.max(served.snapshot_id.end_offset);
+        if let Some(Records::Bytes(bytes)) = &served.records {
+            offset = batches(bytes).last().map_or(offset, |batch| batch.header.next_offset());
+        }
         assert!(
             offset <= handle.flushed_end(),
             "a follower got records before their flush"
         );
-        shuttle::thread::yield_now();
     }
 }
 
@@ -167,20 +179,29 @@ fn open(scene: &Scene, config: &BrokerConfig) -> Opened {
     let folder = scene.folder.join(format!("{TOPIC}-0"));
     std::fs::create_dir_all(&folder).expect("a folder");
     let place = LogLocation::alone(folder, TOPIC, 0, Uuid::ONE);
-    let mut opened = MetadataStore::open(place, StoreSettings::new(config), NODE, NOW).expect("a log that opens");
-    let version = FeatureLevelRecord {
+    MetadataStore::open(place, StoreSettings::new(config), NOW).expect("a log that opens")
+}
+
+fn write_bootstrap(scene: &Scene) {
+    let version = MetadataRecord::from(FeatureLevelRecord {
         name: feature::METADATA_VERSION.into(),
         feature_level: 30,
-    };
-    opened.bootstrap = vec![version.into()];
-    opened
+    });
+    let mut builder = SnapshotBuilder::new(0, &SnapshotHead::default(), NOW);
+    builder.push(version.encode(MetadataVersion::LATEST).expect("a short record"));
+    std::fs::write(scene.folder.join("bootstrap.checkpoint"), builder.finish()).expect("a file");
 }
 
 fn identity() -> Identity {
     Identity {
         cluster_id: "cluster".into(),
         features: [(feature::METADATA_VERSION.into(), VersionRange { min: 7, max: 30 })].into(),
-        endpoints: Vec::new(),
+        endpoints: vec![Endpoint {
+            listener: "CONTROLLER".into(),
+            host: "localhost".into(),
+            port: 9093,
+            security_protocol: 0,
+        }],
         directory: Uuid::ONE,
         seed: [5; 32],
     }

@@ -4,8 +4,8 @@
 //! A node starts in this order:
 //!
 //! 1. It binds its sockets and locks its log dirs, so that a port or folder in use ends the start early.
-//! 2. It opens the metadata log and reads it to its end.
-//! 3. A controller begins to serve its listeners.
+//! 2. It opens the metadata log, finds or elects the leader of the quorum, and reads the log to its end.
+//! 3. A controller begins to serve its listeners. If it is not the only voter, it has done so before step 2.
 //! 4. A broker registers, opens its logs, and waits until the controller has unfenced it.
 //! 5. The listeners for clients are served, and the start-up lines are printed.
 
@@ -22,7 +22,6 @@ mod sockets;
 pub mod startup_lines;
 
 use crate::broker::announcing::Announcement;
-use crate::broker::cluster::{Cluster, ClusterAccess, Engine};
 use crate::broker::folders::Folders;
 use crate::broker::listening::Listening;
 use crate::broker::monitoring_listener::Watching;
@@ -37,6 +36,7 @@ use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
 use crate::logging::Logging;
 use crate::quorum::observer::Observer;
+use crate::quorum::replica::{Quorum, QuorumHandle};
 use crate::replication::hosting::Hosting;
 use crate::replication::session::Sessions;
 use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
@@ -69,8 +69,6 @@ use tracing::{error, warn};
 const STALE_SESSION_MS: i64 = 120_000;
 /// How long a stopping broker waits for the controller to complete the controlled shutdown.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a stopping controller waits for its followers to fetch its last records.
-const LAST_WORDS: Duration = Duration::from_millis(500);
 
 /// Threads that a node starts besides its workers, including some that wait for disks.
 const OTHER_THREADS: usize = 8;
@@ -113,7 +111,7 @@ pub async fn serve(
     tokio::select! {
         () = stop => {}
         () = node.cut_off() => {}
-        failure = node.engine.failed() => return Err(failure),
+        failure = failed(&node.quorum) => return Err(failure),
     }
     node.stop().await;
     Ok(())
@@ -143,7 +141,7 @@ struct Node {
     broker: Option<Broker>,
     observing: Observing,
     fetchers: Arc<Fetchers>,
-    engine: Engine,
+    quorum: Quorum,
     services: Arc<Services>,
 }
 
@@ -177,45 +175,47 @@ impl Node {
             folders,
             sockets,
         };
-        let (opened, Cluster { access, engine }) = start_cluster(opened, clock.clone()).await?;
+        let (opened, quorum) = start_quorum(opened, clock.clone()).await?;
         let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
-        let services = Arc::new(services(&config, authorizer, process(clock, logging), &folders, access));
-        let mut observer = Observer::new(services.metadata.log.clone());
+        let services = Arc::new(services(
+            &config,
+            authorizer,
+            process(clock, logging),
+            &folders,
+            quorum.handle(),
+        ));
+        let (of_controller, of_broker): (Vec<_>, Vec<_>) =
+            opened.sockets.into_iter().partition(|bound| bound.controller);
+        let as_controller = Announcement::new(&config, &of_controller, startup_lines);
         let joining = async {
-            let image = catch_up(&mut observer, timing.register_until).await?;
-            if config.roles.broker {
-                name_unserved_features(&services, &image);
-            }
-            let fetchers = Arc::new(fetchers(&services));
-            let mut observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone());
-            services.metadata.published.wait_for(image.offset).await;
-            if lacks_keys {
-                // The dynamic configs are applied by now, so the stores have to be readable.
-                read_stores(&services.metadata.config())?;
-            }
-            // Register the controller before clients are served, so that they find it in the metadata.
-            if let Engine::Leads(quorum) = &engine
-                && let Some(offset) = register_controller(&quorum.handle(), &config).await
+            let listen = Listening::start(of_controller, &services, open_files.connections);
+            let follow = follow_metadata(&services, timing.register_until, lacks_keys);
+            // The controller's listener opens before the broker starts, because other brokers need the controller even
+            // if the logs of this broker take long to open. An election needs it even earlier.
+            let (listening, (mut observing, fetchers)) = if config.roles.controller && !quorum.handle().is_only_voter()
             {
-                services.metadata.published.wait_for(offset).await;
-            }
+                (listen.await, follow.await?)
+            } else {
+                let following = follow.await?;
+                (listen.await, following)
+            };
             let config = services.metadata.config();
-            let sockets = sockets::follow(opened.sockets, &config);
-            let announcement = Announcement::new(&config, &sockets, startup_lines);
+            let sockets = sockets::follow(of_broker, &config);
+            let announcement = if config.roles.broker {
+                Announcement::new(&config, &sockets, startup_lines)
+            } else {
+                as_controller
+            };
             let own = monitoring_listener::own_address(&config, &sockets);
             let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request).transpose()?;
-            let (of_controller, of_broker) = sockets.into_iter().partition(|bound| bound.controller);
-            // The controller's listener opens first, because other brokers need the controller even if the logs of this
-            // broker take long to open.
-            let listening = Listening::start(of_controller, &services, open_files.connections).await;
             let watching = watchers.map(|socket| Watching::start(socket, &services, listening.connections(), own));
             let broker = match request {
                 Some(request) => Some(Broker::start(request, timing, &services, &mut observing, &fetchers).await?),
                 None => None,
             };
-            listening.serve_clients(of_broker).await;
+            listening.serve_clients(sockets).await;
             watching.iter().for_each(|watching| watching.is_open(true));
             announcement.say(services.process.clock.now());
             Ok((listening, watching, broker, observing, fetchers))
@@ -223,7 +223,7 @@ impl Node {
         // The metadata log is watched meanwhile: if it failed, `joining` would wait forever.
         let joined: Result<_, Failure> = tokio::select! {
             joined = joining => joined,
-            failure = engine.failed() => Err(failure),
+            failure = failed(&quorum) => Err(failure),
         };
         let (listening, watching, broker, observing, fetchers) = joined?;
         Ok(Node {
@@ -232,7 +232,7 @@ impl Node {
             broker,
             observing,
             fetchers,
-            engine,
+            quorum,
             services,
         })
     }
@@ -246,16 +246,14 @@ impl Node {
     }
 
     /// Leaves the cluster, closes the listeners, flushes all logs and writes the clean shutdown file.
-    async fn stop(self) {
+    async fn stop(mut self) {
         let config = self.services.metadata.config();
         self.watching.iter().for_each(|watching| watching.is_open(false));
         let epoch = match self.broker {
             Some(broker) => Some(broker.stop(config.controlled_shutdown_enable()).await),
             None => None,
         };
-        if let Engine::Leads(quorum) = &self.engine {
-            quorum.handle().tell_followers(LAST_WORDS).await;
-        }
+        self.quorum.leave().await;
         self.listening.stop().await;
         if let Some(watching) = self.watching {
             watching.stop().await;
@@ -263,7 +261,10 @@ impl Node {
         // Metadata changes and replication end before the logs are closed, so that nothing writes to them any more.
         self.observing.stop();
         self.fetchers.stop().await;
-        self.engine.stop().await;
+        // The other logs are closed even if this fails.
+        if let Err(failure) = self.quorum.stop().await {
+            error!("the metadata log was not closed: {failure}");
+        }
         let Some(epoch) = epoch else { return };
         let (dirs, now) = (
             self.services.partitions.hosting.dirs.clone(),
@@ -420,13 +421,46 @@ fn timing(config: &BrokerConfig) -> Timing {
     }
 }
 
-/// Reads the metadata log to its end and returns the resulting state of the cluster.
-async fn catch_up(observer: &mut Observer, until: Instant) -> Result<Arc<Image>, Failure> {
-    match timeout_at(until, observer.catch_up()).await {
-        Ok(Some(image)) => Ok(image),
-        Ok(None) => Err("the metadata log ended before this node had read it".into()),
-        Err(_) => Err(NotRegistered::TooLate.to_string()),
+/// Resolves when the metadata log has failed. The process cannot continue without it.
+async fn failed(quorum: &Quorum) -> Failure {
+    quorum.handle().failed().await.to_string()
+}
+
+/// Reads the metadata log to its end, and from then on applies its changes to this node. A broker gives up at `until`.
+async fn follow_metadata(
+    services: &Arc<Services>,
+    until: Instant,
+    lacks_keys: bool,
+) -> Result<(Observing, Arc<Fetchers>), Failure> {
+    let (config, quorum) = (services.metadata.config(), &services.controller.quorum);
+    let mut observer = Observer::new(services.metadata.log.clone());
+    let catching_up = async {
+        // The sender cannot be dropped, because the quorum's handle keeps it.
+        let _ = quorum.leader().wait_for(Option::is_some).await;
+        observer.catch_up().await
+    };
+    let image = if config.roles.broker {
+        let caught_up = timeout_at(until, catching_up).await;
+        caught_up.map_err(|_| NotRegistered::TooLate.to_string())?
+    } else {
+        catching_up.await
+    };
+    let image = image.ok_or("the metadata log ended before this node had read it")?;
+    if config.roles.broker {
+        name_unserved_features(services, &image);
     }
+    let fetchers = Arc::new(fetchers(services));
+    let observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone());
+    services.metadata.published.wait_for(image.offset).await;
+    if lacks_keys {
+        // The dynamic configs are applied by now, so the stores have to be readable.
+        read_stores(&services.metadata.config())?;
+    }
+    // The controller registers before clients are served, so that they find it in the metadata.
+    if config.roles.controller {
+        register_controller(services, &config).await;
+    }
+    Ok((observing, fetchers))
 }
 
 fn process(clock: SharedClock, logging: Logging) -> Process {
@@ -443,7 +477,7 @@ fn services(
     authorizer: Option<Authorizer>,
     process: Process,
     folders: &Folders,
-    cluster: ClusterAccess,
+    quorum: QuorumHandle,
 ) -> Services {
     let clock = process.clock.clone();
     let hosting = Arc::new(Hosting::new(config.node_id, folders.dirs.clone(), clock.clone()));
@@ -451,12 +485,13 @@ fn services(
         node_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),
         features: Features::new(config),
-        log: cluster.log,
+        log: Arc::new(quorum.clone()),
         published: Arc::default(),
         live: watch::Sender::new(Arc::new(LiveConfig::new(config.clone()))),
         unclean_elections: AtomicU64::new(0),
     });
-    let coordinators = Coordination::new(&metadata, &hosting.replicas, cluster.channel.clone(), &clock);
+    let controller = ControllerAccess::new(quorum, metadata.clone());
+    let coordinators = Coordination::new(&metadata, &hosting.replicas, controller.channel.clone(), &clock);
     let security = ClientSecurity {
         authorizer: authorizer.map(Arc::new),
         users: UserSources::new(metadata.live.subscribe(), metadata.published.clone(), clock.clone()),
@@ -473,7 +508,7 @@ fn services(
     };
     Services {
         process,
-        controller: ControllerAccess::new(cluster.controller, cluster.channel, metadata.clone()),
+        controller,
         metadata,
         partitions,
         coordinators,
@@ -498,10 +533,10 @@ struct Opened {
 
 /// Opens the metadata log. Reading it may take long, so this runs on a blocking thread and the node can be stopped
 /// meanwhile.
-async fn start_cluster(opened: Opened, clock: SharedClock) -> Result<(Opened, Cluster), Failure> {
+async fn start_quorum(opened: Opened, clock: SharedClock) -> Result<(Opened, Quorum), Failure> {
     let starting = system::spawn_blocking(move || {
-        let cluster = Cluster::start(&opened.config, &opened.folders, &opened.sockets, &clock)?;
-        Ok((opened, cluster))
+        let quorum = cluster::join(&opened.config, &opened.folders, &opened.sockets, &clock)?;
+        Ok((opened, quorum))
     });
     starting.await.map_err(|error| format!("the metadata log: {error}"))?
 }

@@ -137,7 +137,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ),
     ("org.apache.kafka.coordinator.group.GroupCoordinatorService", "group"),
     ("org.apache.kafka.image.loader.MetadataLoader", "quorum::observer"),
-    ("org.apache.kafka.raft.KafkaRaftClient", "quorum::remote_log"),
+    ("org.apache.kafka.raft.KafkaRaftClient", "quorum::replica"),
     ("org.apache.kafka.server.AssignmentsManager", "chores::placing"),
     ("org.apache.kafka.server.BrokerLifecycleManager", "chores::lifecycle"),
     (

@@ -63,6 +63,8 @@ getters! {
     broker_session_timeout_ms: int = "broker.session.timeout.ms";
     log_dir_failure_timeout_ms: long = "log.dir.failure.timeout.ms";
     controller_quorum_auto_join: boolean = "controller.quorum.auto.join.enable";
+    controller_quorum_election_backoff_max_ms: int = "controller.quorum.election.backoff.max.ms";
+    controller_quorum_election_timeout_ms: int = "controller.quorum.election.timeout.ms";
     controller_quorum_fetch_max_bytes: int = "controller.quorum.fetch.max.bytes";
     controller_quorum_fetch_snapshot_max_bytes: int = "controller.quorum.fetch.snapshot.max.bytes";
     controller_quorum_fetch_timeout_ms: int = "controller.quorum.fetch.timeout.ms";

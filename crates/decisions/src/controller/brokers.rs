@@ -159,7 +159,7 @@ impl Controller {
     /// checked: the log may come from another controller, and a broker of this version does not support them either.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<Vec<BrokerFeature>, Refusal> {
         let finalized = |name: &str| match name {
-            feature::KRAFT_VERSION => self.settings().kraft_version,
+            feature::KRAFT_VERSION => self.settings().quorum.kraft_version,
             name => self.image().feature(name),
         };
         let check = |name: &str, (min, max): (i16, i16)| {

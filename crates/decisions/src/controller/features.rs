@@ -3,7 +3,7 @@
 use crate::controller::{Caller, Controller, Outcome, Refusal};
 use crate::metadata::{ConfigResource, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
+use ottla_base::types::ErrorCode;
 use ottla_schema::config_record::ConfigRecord;
 use ottla_schema::feature_level_record::FeatureLevelRecord;
 use ottla_schema::no_op_record::NoOpRecord;
@@ -100,7 +100,7 @@ impl Controller {
         all.extend(records);
         let kraft_version = updates.get(feature::KRAFT_VERSION).map(|(level, _)| *level);
         Outcome {
-            upgrades_quorum: kraft_version > Some(self.settings().kraft_version),
+            upgrades_quorum: kraft_version > Some(self.settings().quorum.kraft_version),
             ..Outcome::of(all, response).atomic()
         }
     }
@@ -121,7 +121,7 @@ impl Controller {
             return refuse(why);
         }
         let current = match name {
-            feature::KRAFT_VERSION => self.settings().kraft_version,
+            feature::KRAFT_VERSION => self.settings().quorum.kraft_version,
             name => self.image().feature(name),
         };
         if level < current && kind == UpgradeType::Upgrade {
@@ -134,11 +134,14 @@ impl Controller {
         if level > current && kind != UpgradeType::Upgrade {
             return refuse("Can't downgrade to a newer version.".to_owned());
         }
+        if let Some(why) = &self.settings().quorum.why_no_upgrade
+            && name == feature::KRAFT_VERSION
+            && level > current
+        {
+            return refuse(why.clone());
+        }
         match name {
             feature::METADATA_VERSION => self.update_metadata_version(MetadataVersion(level), kind),
-            feature::KRAFT_VERSION if level > current && self.settings().directory == Uuid::ZERO => {
-                refuse("The directory of the metadata log has no id.".to_owned())
-            }
             // kraft.version is not stored as a feature record. Kafka writes a NoOpRecord when it is upgraded, even to
             // the same level.
             feature::KRAFT_VERSION if kind == UpgradeType::Upgrade => Ok(vec![NoOpRecord::default().into()]),
@@ -355,9 +358,9 @@ mod tests {
     }
 
     #[test]
-    fn kraft_version_1_is_refused_if_a_voter_has_no_directory_id() {
+    fn kraft_version_1_is_refused_if_the_quorum_is_not_ready_for_it() {
         let mut world = World::of_quorum(0);
-        world.controller.settings.directory = Uuid::ZERO;
+        world.controller.settings.quorum.why_no_upgrade = Some("A voter does not support it.".into());
         let request = update_of(feature::KRAFT_VERSION, 1, 1);
         let reply = world.run(|controller, _| controller.update_features(&Caller::any(2), &request));
         assert_eq!((reply.error_code, world.quorum_upgrades), (95, 0));

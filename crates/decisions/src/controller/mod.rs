@@ -50,7 +50,7 @@ use crate::metadata::{
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
+use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -198,11 +198,17 @@ pub struct ControllerSettings {
     pub cluster_id: CompactString,
     /// Supported feature levels, including `metadata.version` and `kraft.version`.
     pub features: BTreeMap<CompactString, VersionRange>,
-    /// The finalized `kraft.version`. Unlike other features it is stored in control records, so the image does not have
-    /// it.
+    pub quorum: QuorumFacts,
+}
+
+/// What the controller must know about the metadata quorum. It is stored in control records, so the image does not have
+/// it.
+#[derive(Default)]
+pub struct QuorumFacts {
+    /// The finalized `kraft.version`.
     pub kraft_version: i16,
-    /// Id of the directory that holds the metadata log; zero if it has none.
-    pub directory: Uuid,
+    /// Why `kraft.version` cannot be raised at the moment.
+    pub why_no_upgrade: Option<String>,
 }
 
 /// The active controller: the metadata image, and the state besides it that commands need. It is the counterpart of the
@@ -280,16 +286,14 @@ impl Controller {
         Ok(())
     }
 
-    /// Moves past a control record, which does not change the metadata.
-    pub fn passed(&mut self, offset: Offset, epoch: LeaderEpoch) {
-        self.replay.passed(offset, epoch);
-        self.end = offset + 1;
-    }
-
-    /// Called when the quorum's voter set has been written to the log at this offset.
-    pub fn quorum_upgraded(&mut self, kraft_version: i16, offset: Offset, epoch: LeaderEpoch) {
-        self.settings.kraft_version = kraft_version;
-        self.passed(offset, epoch);
+    /// Takes over the state of the quorum, and moves past the control records that it has appended. `end` is the end of
+    /// the log.
+    pub fn follow_quorum(&mut self, quorum: QuorumFacts, end: Offset, epoch: LeaderEpoch) {
+        self.settings.quorum = quorum;
+        if end > self.end {
+            self.replay.passed(end - 1, epoch);
+            self.end = end;
+        }
     }
 
     /// Applies a note. The records of the same outcome must have been applied before.

@@ -27,6 +27,11 @@ impl Random {
         result
     }
 
+    /// Returns a new generator that is seeded by this one.
+    pub fn fork(&mut self) -> Random {
+        Random::new(std::array::from_fn(|_| self.draw() as u8))
+    }
+
     /// Returns a number below `bound`, which must not be zero.
     pub fn below(&mut self, bound: usize) -> usize {
         assert!(bound > 0, "there is no number below zero");

@@ -1,6 +1,6 @@
 //! Test helper: a controller with registered brokers, and a clock that only tests move.
 
-use crate::controller::{Caller, Controller, ControllerSettings, Moment, Outcome, Random, Refusal};
+use crate::controller::{Caller, Controller, ControllerSettings, Moment, Outcome, QuorumFacts, Random, Refusal};
 use crate::metadata::{Image, MetadataRecord, Replay, VersionRange, feature};
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
@@ -60,8 +60,10 @@ impl World {
                 (feature::GROUP_VERSION.into(), range(0, 1)),
             ]
             .into(),
-            kraft_version,
-            directory: World::directory(0),
+            quorum: QuorumFacts {
+                kraft_version,
+                why_no_upgrade: None,
+            },
         };
         let given = [
             ("node.id", "0"),
@@ -138,8 +140,11 @@ impl World {
         let outcome = decide(&self.controller, &mut moment);
         self.quorum_upgrades += usize::from(outcome.upgrades_quorum);
         if outcome.upgrades_quorum {
-            let offset = self.controller.end() + 1;
-            self.controller.quorum_upgraded(1, offset, 1);
+            let upgraded = QuorumFacts {
+                kraft_version: 1,
+                why_no_upgrade: None,
+            };
+            self.controller.follow_quorum(upgraded, self.controller.end() + 2, 1);
         }
         self.write(outcome.records);
         outcome.notes.iter().for_each(|note| self.controller.remember(note));

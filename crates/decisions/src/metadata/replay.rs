@@ -52,7 +52,7 @@ impl std::error::Error for ReplayError {}
 
 /// Builds the next image from records. Call `apply` or `follow` for each record in log order, and `publish` to hand the
 /// result to readers.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Replay {
     image: Image,
     /// The changes since the last `publish`.

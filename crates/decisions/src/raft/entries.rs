@@ -15,7 +15,7 @@ use std::fmt;
 const BODY_LIMIT: usize = 64 << 20;
 
 /// From kraft.version 1 on, voters can be added and removed (KIP-853).
-pub(crate) const LATEST_KRAFT_VERSION: i16 = 1;
+pub const LATEST_KRAFT_VERSION: i16 = 1;
 
 /// A record of the metadata log or of a snapshot, with its value still encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]

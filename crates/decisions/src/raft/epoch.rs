@@ -56,23 +56,6 @@ pub fn voter(
     }
 }
 
-/// Builds the control batch with which the only voter of a quorum starts its epoch. `voters` is the voter set of a
-/// dynamic quorum, if the log does not contain it yet.
-pub fn begin_epoch(
-    base_offset: Offset,
-    leader_epoch: LeaderEpoch,
-    leader: NodeId,
-    voters: Option<&VoterSet>,
-    now: Timestamp,
-) -> Bytes {
-    let elected = Elected {
-        leader,
-        voters: &[leader],
-        granting: &[leader],
-    };
-    elected.first_batch(base_offset, leader_epoch, voters, now)
-}
-
 /// The result of an election, as the LeaderChange record shows it.
 pub(crate) struct Elected<'a> {
     pub leader: NodeId,

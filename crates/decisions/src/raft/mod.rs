@@ -6,13 +6,11 @@
 //! `replica/` is the whole protocol: a node that can vote, lead, follow and observe. Its front page describes how to
 //! use it.
 //!
-//! An observer is a node that copies the metadata log without being a voter, as every broker does. Begin with
-//! `follow.rs`, which decides what an observer asks next. `observers.rs` is the leader's view of them.
+//! An observer is a node that copies the metadata log without being a voter, as every broker does. `observers.rs` is the
+//! leader's view of them.
 
 pub mod entries;
 pub mod epoch;
-mod fetched;
-pub mod follow;
 pub mod observers;
 pub mod questions;
 pub mod quorum_state;

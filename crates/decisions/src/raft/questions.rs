@@ -3,7 +3,6 @@
 use crate::raft::snapshot::SnapshotId;
 use compact_str::CompactString;
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
-use ottla_schema::Message;
 use ottla_schema::api_versions_response::ApiVersion;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ReplicaState};
 use ottla_schema::fetch_snapshot_request::{
@@ -31,23 +30,6 @@ pub struct Asker {
     pub fetch_bytes: i32,
     /// Size limit for the response to a FetchSnapshot.
     pub snapshot_bytes: i32,
-}
-
-/// Request versions to use with one controller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Versions {
-    pub fetch: i16,
-    pub snapshot: i16,
-}
-
-impl Versions {
-    /// Returns `None` if the server is too old or is not a controller.
-    pub fn common(served: &[ApiVersion]) -> Option<Versions> {
-        Some(Versions {
-            fetch: highest_common(served, FetchRequest::KEY, (FIRST_FETCH, LAST_FETCH))?,
-            snapshot: highest_common(served, FetchSnapshotRequest::KEY, (0, LAST_SNAPSHOT))?,
-        })
-    }
 }
 
 /// The highest version of an API that both sides support.
@@ -128,24 +110,25 @@ mod tests {
 
     #[test]
     fn the_highest_common_api_version_is_used() {
-        for (case, fetch, snapshot, expected) in [
-            ("4.3", Some((4, 18)), Some((0, 1)), Some((18, 1))),
-            ("3.9", Some((4, 17)), Some((0, 1)), Some((17, 1))),
-            ("later", Some((17, 25)), Some((0, 7)), Some((18, 1))),
-            ("3.7", Some((0, 16)), Some((0, 0)), None),
-            ("far too new", Some((19, 25)), Some((0, 1)), None),
-            ("a broker", Some((4, 18)), None, None),
+        for (case, offered, expected) in [
+            ("4.3", Some((4, 18)), Some(18)),
+            ("3.9", Some((4, 17)), Some(17)),
+            ("later", Some((17, 25)), Some(18)),
+            ("3.7", Some((0, 16)), None),
+            ("far too new", Some((19, 25)), None),
+            ("not served", None, None),
         ] {
-            let api = |key: i16, range: Option<(i16, i16)>| {
-                range.map(|(min_version, max_version)| ApiVersion {
-                    api_key: key,
-                    min_version,
-                    max_version,
-                })
+            let api = |(min_version, max_version)| ApiVersion {
+                api_key: 1,
+                min_version,
+                max_version,
             };
-            let served: Vec<_> = [api(1, fetch), api(59, snapshot)].into_iter().flatten().collect();
-            let expected = expected.map(|(fetch, snapshot)| Versions { fetch, snapshot });
-            assert_eq!(Versions::common(&served), expected, "{case}");
+            let served = Vec::from_iter(offered.map(api));
+            assert_eq!(
+                highest_common(&served, 1, (FIRST_FETCH, LAST_FETCH)),
+                expected,
+                "{case}"
+            );
         }
     }
 }

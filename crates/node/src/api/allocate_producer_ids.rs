@@ -15,7 +15,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: AllocateProducerIdsRequest,
 ) -> Result<AllocateProducerIdsResponse, Stopped> {
-    let quorum = quorum_requests::led(controller)?;
+    let quorum = &controller.quorum;
     let broker = request.broker_id;
     let allocate = quorum.judge(move |controller, _| controller.allocate_producer_ids(&request));
     let allocated = allocate.await?;

@@ -16,7 +16,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: AlterPartitionRequest,
 ) -> Result<AlterPartitionResponse, Stopped> {
-    let quorum = quorum_requests::led(controller)?;
+    let quorum = &controller.quorum;
     let broker = request.broker_id;
     let version = cx.prefix.version;
     let alter = quorum.judge(move |controller, _| controller.alter_partition(version, &request));

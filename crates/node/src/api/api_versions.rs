@@ -7,7 +7,7 @@
 
 use crate::api::envelope::FORWARDABLE;
 use crate::api::{APIS, IntoOutcome, UNADVERTISED};
-use crate::services::{ControllerAccess, ControllerAt, Metadata};
+use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use crate::session::outcome::Outcome;
 use ottla_base::protocol::header::Prefix;
@@ -77,12 +77,11 @@ fn api_keys(cx: &Context, metadata: &Metadata, controller: &ControllerAccess) ->
         .filter(|api| api.is_on(cx.peer.controller) && !UNADVERTISED.contains(&api.key));
     let told = served.filter_map(|api| {
         let own = api.versions(metadata);
-        let (min_version, max_version) = match &controller.at {
-            // Forwarded requests must also be understood by the controller.
-            ControllerAt::Elsewhere(remote) if FORWARDABLE.contains(&api.key) => {
-                remote.common_versions(api.key, own)?
-            }
-            _ => own,
+        // Forwarded requests must also be understood by the controller.
+        let (min_version, max_version) = if FORWARDABLE.contains(&api.key) && controller.forwards(cx) {
+            controller.remote.common_versions(api.key, own)?
+        } else {
+            own
         };
         Some(ApiVersion {
             api_key: api.key,

@@ -15,7 +15,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: AssignReplicasToDirsRequest,
 ) -> Result<AssignReplicasToDirsResponse, Stopped> {
-    let quorum = quorum_requests::led(controller)?;
+    let quorum = &controller.quorum;
     let broker = request.broker_id;
     let assign = quorum.judge(move |controller, _| controller.assign_replicas_to_dirs(&request));
     let assigned = assign.await?;

@@ -15,7 +15,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: BrokerHeartbeatRequest,
 ) -> Result<BrokerHeartbeatResponse, Stopped> {
-    let quorum = quorum_requests::led(controller)?;
+    let quorum = &controller.quorum;
     let broker = request.broker_id;
     let heard = quorum.heartbeat(request).await?;
     Ok(heard.unwrap_or_else(|refusal| {

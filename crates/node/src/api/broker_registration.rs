@@ -15,7 +15,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: BrokerRegistrationRequest,
 ) -> Result<BrokerRegistrationResponse, Stopped> {
-    let quorum = quorum_requests::led(controller)?;
+    let quorum = &controller.quorum;
     let broker = request.broker_id;
     let version = cx.prefix.version;
     let register = quorum.judge(move |controller, moment| controller.register_broker(moment, version, &request, false));

@@ -1,7 +1,6 @@
 //! ControllerRegistration (key 70, v0): a controller registers its endpoints and the features that it supports
 //! (KIP-919).
 
-use crate::handling::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
@@ -13,7 +12,5 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: ControllerRegistrationRequest,
 ) -> Result<ControllerRegistrationResponse, Stopped> {
-    let quorum = quorum_requests::led(controller)?;
-    let register = quorum.submit(move |controller, _| controller.register_controller(&request));
-    Ok(register.await?.reply)
+    controller.register_here(request).await
 }

@@ -1,7 +1,7 @@
 //! DescribeCluster (key 60, v0–2): the nodes that can be reached on this listener. These are either the brokers or the
 //! controllers (KIP-919).
 
-use crate::services::Metadata;
+use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -13,7 +13,12 @@ use ottla_schema::describe_cluster_response::{DescribeClusterBroker, DescribeClu
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
     // On a controller's listener the request needs Alter. On a broker's listener it needs no permission.
     if cx.peer.controller && !cx.allows(Operation::Alter, Resource::Cluster) {
         return DescribeClusterResponse {
@@ -32,7 +37,7 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeClusterR
         _ => brokers(cx, metadata, &image, request.include_fenced_brokers),
     };
     let controller = if here == CONTROLLERS {
-        metadata.node_id
+        controller.quorum.status().leader.unwrap_or(-1)
     } else {
         metadata.any_broker(&cx.peer, &image)
     };

@@ -27,34 +27,34 @@ pub const FORWARDABLE: &[i16] = &[
 const LENGTH_SIZE: usize = 4;
 
 pub async fn handle(cx: &Context, services: &Services, request: EnvelopeRequest) -> Reply<EnvelopeResponse> {
+    let is_active = || services.controller.quorum.is_active();
     let (peer, frame) = match open(cx, request) {
+        Ok(_) if !is_active() => return refused(ErrorCode::NotController),
         Ok(opened) => opened,
-        Err(error) => {
-            return Reply::Send(EnvelopeResponse {
-                response_data: None,
-                error_code: error.code(),
-            });
-        }
+        Err(error) => return refused(error),
     };
     let begun = match api::begin(services, &peer, frame) {
         Ok(answering) => answering.await,
         // The envelope is valid, but the request in it is not.
-        Err(_) => {
-            return Reply::Send(EnvelopeResponse {
-                response_data: None,
-                error_code: ErrorCode::UnsupportedVersion.code(),
-            });
-        }
+        Err(_) => return refused(ErrorCode::UnsupportedVersion),
     };
     let parts = match begun {
         Outcome::Answer(parts) => parts,
         Outcome::Later(rest) => rest.await,
         Outcome::Silence => return Reply::Close("a forwarded request without an answer".into()),
+        Outcome::Close(_) if !is_active() => return refused(ErrorCode::NotController),
         Outcome::Close(reason) => return Reply::Close(reason),
     };
     Reply::Send(EnvelopeResponse {
         response_data: Some(without_length(&parts)),
         error_code: 0,
+    })
+}
+
+fn refused(error: ErrorCode) -> Reply<EnvelopeResponse> {
+    Reply::Send(EnvelopeResponse {
+        response_data: None,
+        error_code: error.code(),
     })
 }
 

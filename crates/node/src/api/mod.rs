@@ -254,16 +254,16 @@ apis! {
     Both alter_client_quotas(controller) alter_client_quotas_request::AlterClientQuotasRequest 0..=1;
     Both describe_user_scram_credentials(metadata) describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest 0..=0;
     Both alter_user_scram_credentials(controller) alter_user_scram_credentials_request::AlterUserScramCredentialsRequest 0..=0;
-    Both describe_quorum(process, controller) describe_quorum_request::DescribeQuorumRequest 0..=2;
+    Both describe_quorum(controller) describe_quorum_request::DescribeQuorumRequest 0..=2;
     Both update_features(controller) update_features_request::UpdateFeaturesRequest 0..=2;
-    Both describe_cluster(metadata) describe_cluster_request::DescribeClusterRequest 0..=2;
+    Both describe_cluster(metadata, controller) describe_cluster_request::DescribeClusterRequest 0..=2;
     Broker describe_producers(metadata, partitions) describe_producers_request::DescribeProducersRequest 0..=0;
     Broker describe_transactions(metadata, coordinators) describe_transactions_request::DescribeTransactionsRequest 0..=0;
     Broker list_transactions(coordinators) list_transactions_request::ListTransactionsRequest 0..=2;
     Both unregister_broker(controller) unregister_broker_request::UnregisterBrokerRequest 0..=0;
     Both add_raft_voter(controller) add_raft_voter_request::AddRaftVoterRequest 0..=1;
     Both remove_raft_voter(controller) remove_raft_voter_request::RemoveRaftVoterRequest 0..=0;
-    Controller fetch_metadata_log(process, controller) fetch_request::FetchRequest 4..=18;
+    Controller fetch_metadata_log(controller) fetch_request::FetchRequest 4..=18;
     Controller update_raft_voter(controller) update_raft_voter_request::UpdateRaftVoterRequest 0..=0;
     Controller vote(controller) vote_request::VoteRequest 0..=2;
     Controller begin_quorum_epoch(controller) begin_quorum_epoch_request::BeginQuorumEpochRequest 0..=1;
@@ -459,6 +459,15 @@ fn begin_within<'a>(
     let client_id = header::client_id(&mut reader, version >= api.first_flexible).map_err(malformed)?;
     let name = api.name.strip_suffix("Request").unwrap_or(api.name);
     let authorizer = services.security.authorizer.as_ref();
+    // A controller opens its listeners before it has the ACLs, because the quorum cannot form otherwise. An error code
+    // for a missing permission would end Kafka's nodes, so the connection is closed.
+    if let Some(authorizer) = authorizer
+        && key != header::API_VERSIONS
+        && services.metadata.published.applied() < 0
+        && !authorizer.super_users.contains(&peer.principal.to_string())
+    {
+        return Err(close("only super users are served until the ACLs are loaded".into()));
+    }
     let cx = Context {
         access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, services.metadata.image(), peer, name))),
         usage: services.security.usage.clone(),

@@ -20,12 +20,9 @@ pub struct Announcement {
 }
 
 impl Announcement {
-    /// A node that is a broker names its listeners for clients. A pure controller names the controller's listeners.
+    /// `sockets`: the listeners for clients, or the controller's listeners if the node is no broker.
     pub fn new(config: &BrokerConfig, sockets: &[Bound], startup_lines: StartupLines) -> Announcement {
-        let told = sockets
-            .iter()
-            .filter(|bound| bound.controller != config.roles.broker)
-            .filter_map(|bound| bound.socket.local_addr().ok());
+        let told = sockets.iter().filter_map(|bound| bound.socket.local_addr().ok());
         let told: Vec<String> = told.map(|address| address.to_string()).collect();
         let (id, listeners) = (config.node_id, told.join(", "));
         let (data, metadata) = (config.log_dirs().join(", "), config.metadata_log_dir());

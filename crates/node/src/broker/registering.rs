@@ -1,24 +1,29 @@
 //! Registers this node with the controller: as a broker, and as a controller.
 //!
-//! This file only builds the broker's request. `chores/lifecycle.rs` sends it, and retries until it is accepted.
+//! For a broker, this file only builds the request. `chores/lifecycle.rs` sends it, and retries until it is accepted.
 
 use crate::broker::folders::Folders;
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, random};
-use crate::quorum::active_controller::QuorumHandle;
 use crate::services::Services;
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
 use ottla_base::protocol::features::Features;
-use ottla_base::types::{Offset, Uuid};
+use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata;
 use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::{
     broker_registration_request as registration, controller_registration_request as controller_registration,
 };
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
 use tracing::error;
+
+/// Pause before a controller tries again to register, for example during an election.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The request that registers this broker with the controller. It carries a new incarnation id, by which the controller
 /// tells this process from earlier ones with the same node id. The log dirs note that id, for `Folders::previous_epoch`
@@ -103,10 +108,33 @@ pub fn controller_endpoints(config: &BrokerConfig, sockets: &[Bound]) -> Vec<met
     told.collect()
 }
 
-/// Registers this controller in its own metadata log, like every controller of a quorum. Returns the offset of the
-/// record.
-pub async fn register_controller(quorum: &QuorumHandle, config: &BrokerConfig) -> Option<Offset> {
-    let listeners = quorum.endpoints().iter();
+/// Registers this controller with the active one (KIP-919), and waits until the metadata has the registration.
+pub async fn register_controller(services: &Services, config: &BrokerConfig) {
+    let access = &services.controller;
+    let request = controller_registration(access.quorum.endpoints(), config);
+    loop {
+        let answer = if access.quorum.is_active() {
+            access.register_here(request.clone()).await.ok()
+        } else {
+            access.remote.register_controller(&request).await.ok()
+        };
+        match answer.map(|answer| ErrorCode::from_code(answer.error_code)) {
+            Some(ErrorCode::None) => break,
+            // The cluster's metadata version is too old for such records.
+            Some(ErrorCode::UnsupportedVersion) => return,
+            None | Some(ErrorCode::NotController | ErrorCode::RequestTimedOut) => sleep(RETRY_PAUSE).await,
+            Some(error) => return error!("the controller is not registered: {}", error.name()),
+        }
+    }
+    let is_own = |known: &&Arc<metadata::Controller>| known.incarnation == request.incarnation_id;
+    let published = &services.metadata.published;
+    published
+        .wait_until(|image| image.controllers().find(is_own).map(drop))
+        .await;
+}
+
+fn controller_registration(endpoints: &[metadata::Endpoint], config: &BrokerConfig) -> ControllerRegistrationRequest {
+    let listeners = endpoints.iter();
     let listeners = listeners.map(|endpoint| controller_registration::Listener {
         name: endpoint.listener.clone(),
         host: endpoint.host.clone(),
@@ -122,19 +150,11 @@ pub async fn register_controller(quorum: &QuorumHandle, config: &BrokerConfig) -
             min_supported_version: feature.lowest,
             max_supported_version: feature.highest,
         });
-    let request = ControllerRegistrationRequest {
+    ControllerRegistrationRequest {
         controller_id: config.node_id,
         incarnation_id: Uuid::from_random(random()),
         zk_migration_ready: false,
         listeners: listeners.collect(),
         features: features.collect(),
-    };
-    let registered = quorum.submit(move |controller, _| controller.register_controller(&request));
-    match registered.await {
-        Ok(done) => Some(done.offset),
-        Err(why) => {
-            error!("the controller is not registered: {why}");
-            None
-        }
     }
 }

@@ -4,7 +4,7 @@
 //! response: its connection is closed.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{ClientSecurity, ControllerAccess, ControllerAt};
+use crate::services::{ClientSecurity, ControllerAccess};
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
 use ottla_decisions::auth::filter::Filter;
@@ -13,9 +13,9 @@ use ottla_decisions::auth::resource::{Operation, PatternType, Permission, Resour
 /// The code that clients send for a value that they do not know.
 pub const UNKNOWN: i8 = 0;
 
-/// Whether ACLs have no effect, because this node is the controller and has no authorizer.
+/// Whether ACLs have no effect, because this node is a controller and has no authorizer.
 pub fn is_disabled(controller: &ControllerAccess, security: &ClientSecurity) -> bool {
-    matches!(controller.at, ControllerAt::Here(_)) && security.authorizer.is_none()
+    controller.quorum.is_controller() && security.authorizer.is_none()
 }
 
 /// Creates a filter; `None` if a code is unknown. `codes`: resource type, pattern type, operation and permission.

@@ -3,14 +3,14 @@
 use crate::monitoring::Watched;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
-use crate::services::ControllerAt;
 use ottla_decisions::metadata::Image;
+use ottla_decisions::raft::replica::RoleName;
 use std::sync::atomic::Ordering;
 
 /// Writes the metrics of the controller and of the quorum. Every node calls this, also one that is only a broker.
 pub fn write(watched: &Watched, exposition: &mut Exposition) {
     let image = watched.services.metadata.image();
-    let active = matches!(watched.services.controller.at, ControllerAt::Here(_));
+    let active = watched.services.controller.quorum.is_active();
     exposition.single(
         "kafka_controller_kafkacontroller_activecontrollercount",
         Gauge,
@@ -70,25 +70,23 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
     );
 }
 
-/// This node's view of the metadata quorum. A broker is an observer, and reports as its log end what it has applied.
+/// This node's view of the metadata quorum.
 fn write_quorum(watched: &Watched, image: &Image, exposition: &mut Exposition) {
-    let (state, leader, epoch, log_end, commit_ms) = match &watched.services.controller.at {
-        ControllerAt::Here(quorum) => {
-            let status = quorum.status();
-            let commit_ms = Some(status.commit_ms);
-            (
-                "leader",
-                status.leader_id,
-                status.leader_epoch,
-                status.log_end,
-                commit_ms,
-            )
-        }
-        ControllerAt::Elsewhere(remote) => {
-            let (leader, epoch) = remote.leader().unwrap_or((-1, -1));
-            ("observer", leader, epoch, image.offset + 1, None)
-        }
+    let quorum = &watched.services.controller.quorum;
+    let status = quorum.status();
+    let state = match status.role {
+        _ if !quorum.is_controller() => "observer",
+        RoleName::Unattached => "unattached",
+        RoleName::Prospective => "prospective",
+        RoleName::Candidate => "candidate",
+        RoleName::Leader => "leader",
+        RoleName::Follower => "follower",
+        RoleName::Observer => "observer",
+        RoleName::Resigned => "resigned",
     };
+    let (leader, epoch, log_end) = (status.leader.unwrap_or(-1), status.epoch, status.log_end.offset);
+    let voted = status.voted.map_or(-1, |(id, _)| id);
+    let commit_ms = quorum.is_active().then(|| quorum.flush_ms());
     let mut family = exposition.family(
         "kafka_server_raftmetrics_current_state",
         Gauge,
@@ -104,7 +102,7 @@ fn write_quorum(watched: &Watched, image: &Image, exposition: &mut Exposition) {
     gauge(
         "kafka_server_raftmetrics_current_vote",
         "The node that this one voted for.",
-        if state == "leader" { leader.into() } else { -1 },
+        if state == "leader" { leader.into() } else { voted.into() },
     );
     gauge("kafka_server_raftmetrics_current_epoch", "Its epoch.", epoch.into());
     gauge(

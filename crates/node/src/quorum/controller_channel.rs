@@ -1,9 +1,11 @@
 //! Requests of a broker to the controller, which is in the same process or on another node.
 //!
 //! `LocalChannel` calls the controller directly, and `RemoteController` sends the same requests over a connection. The
-//! code of a broker does not know which of the two it uses.
+//! code of a broker uses `ActiveChannel`, which chooses between the two for each request.
 
-use crate::quorum::active_controller::{QuorumHandle, Stopped};
+use crate::quorum::active_controller::Stopped;
+use crate::quorum::remote_controller::RemoteController;
+use crate::quorum::replica::QuorumHandle;
 use ottla_decisions::controller::{Controller, Moment, Refusal};
 use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -17,6 +19,7 @@ use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 
 /// The controller could not be reached. The caller should retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,5 +147,49 @@ impl ControllerChannel for LocalChannel {
             };
             Ok(unwrap(allocate.await?, refuse))
         })
+    }
+}
+
+/// Sends each request to the controller that is active at that moment.
+pub struct ActiveChannel {
+    pub local: LocalChannel,
+    pub remote: Arc<RemoteController>,
+}
+
+impl ActiveChannel {
+    fn active(&self) -> &dyn ControllerChannel {
+        if self.local.quorum.is_active() {
+            &self.local
+        } else {
+            &*self.remote
+        }
+    }
+}
+
+impl ControllerChannel for ActiveChannel {
+    fn register(&self, request: BrokerRegistrationRequest) -> ResponseFuture<'_, BrokerRegistrationResponse> {
+        self.active().register(request)
+    }
+
+    fn heartbeat(&self, request: BrokerHeartbeatRequest) -> ResponseFuture<'_, BrokerHeartbeatResponse> {
+        self.active().heartbeat(request)
+    }
+
+    fn alter_partition(&self, request: AlterPartitionRequest) -> ResponseFuture<'_, AlterPartitionResponse> {
+        self.active().alter_partition(request)
+    }
+
+    fn assign_replicas(
+        &self,
+        request: AssignReplicasToDirsRequest,
+    ) -> ResponseFuture<'_, AssignReplicasToDirsResponse> {
+        self.active().assign_replicas(request)
+    }
+
+    fn allocate_producer_ids(
+        &self,
+        request: AllocateProducerIdsRequest,
+    ) -> ResponseFuture<'_, AllocateProducerIdsResponse> {
+        self.active().allocate_producer_ids(request)
     }
 }

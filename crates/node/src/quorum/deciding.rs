@@ -4,26 +4,19 @@
 //! other tasks need briefly. Commands of clients wait in a queue of their own. So a broker's request waits for at most
 //! one of them, and brokers are not fenced because clients send many commands.
 
-use crate::quorum::active_controller::{QuorumHandle, Shared, Stopped, Undecided};
-use crate::quorum::drafts::{Draft, Unwritable};
-use crate::quorum::metadata_log::MetadataBatch;
-use crate::quorum::metadata_store::StoreError;
+use crate::quorum::active_controller::{Active, Decided, Stopped, Turn, Undecided};
+use crate::quorum::drafts::{Draft, Unwritable, draft};
+use crate::quorum::replica::{QuorumHandle, Shared};
+use crate::quorum::store_error::StoreError;
 use ottla_base::system;
-use ottla_base::types::{Offset, Timestamp};
-use ottla_decisions::controller::{Controller, Moment, Outcome, Random, Refusal};
+use ottla_decisions::controller::{Controller, Moment, Outcome, QuorumFacts, Refusal};
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
+use ottla_decisions::raft::entries::LATEST_KRAFT_VERSION;
+use ottla_decisions::raft::replica::RoleName;
 use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
 use std::panic;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use tokio::sync::OwnedMutexGuard;
-
-/// The controller, locked for one decision at a time.
-pub struct ExclusiveController {
-    pub controller: Controller,
-    pub random: Random,
-}
 
 /// Why a decision has failed.
 enum Failure {
@@ -31,18 +24,14 @@ enum Failure {
     Unwritable(Unwritable),
     /// The decision has panicked. Nothing has changed, because it could only read the controller.
     Judging,
-    /// The append has failed. The controller and the log may differ, so the quorum must stop.
+    /// The term is over. The controller may have applied records that are not in the log.
+    NotLeader,
+    /// The controller and the log differ, so the quorum must stop.
     Store(StoreError),
 }
 
-impl From<StoreError> for Failure {
-    fn from(error: StoreError) -> Failure {
-        Failure::Store(error)
-    }
-}
-
 /// The metadata version in which the records are written. Records of a new cluster contain their own version.
-pub fn level(controller: &Controller, records: &[MetadataRecord]) -> MetadataVersion {
+fn level(controller: &Controller, records: &[MetadataRecord]) -> MetadataVersion {
     let brought = records.iter().find_map(|record| match record {
         MetadataRecord::FeatureLevel(level) if level.name == feature::METADATA_VERSION => Some(level.feature_level),
         _ => None,
@@ -54,74 +43,72 @@ pub fn level(controller: &Controller, records: &[MetadataRecord]) -> MetadataVer
 }
 
 impl QuorumHandle {
-    /// Runs a decision. Returns the reply and the end offset that it depends on.
+    /// Runs a decision on a blocking thread.
     pub(super) async fn decide<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R> + Send + 'static,
-    ) -> Result<(R, Offset), Undecided> {
-        let exclusive = self.0.exclusive.clone().lock_owned().await;
-        let shared = self.0.clone();
-        let decided = system::spawn_blocking(move || shared.decide(exclusive, decide)).await;
+    ) -> Result<Decided<R>, Undecided> {
+        let (turn, shared) = (self.0.seat.turn().await, self.0.clone());
+        if turn.is_none() {
+            return Err(shared.why_not_active());
+        }
+        let decided = system::spawn_blocking(move || shared.decide(turn, decide)).await;
         decided.unwrap_or_else(|error| {
-            self.0.fail(&StoreError::new("a decision broke off", error));
+            self.0.fail(StoreError::new("a decision broke off", error));
             Err(Undecided::Stopped)
         })
     }
-}
 
-impl QuorumHandle {
     /// Handles a broker's heartbeat. Most heartbeats change nothing, and are handled without waking another thread.
     pub async fn heartbeat(
         &self,
         request: BrokerHeartbeatRequest,
     ) -> Result<Result<BrokerHeartbeatResponse, Refusal>, Stopped> {
-        let free = self.0.exclusive.clone().try_lock_owned().ok();
-        let changes_nothing =
-            |exclusive: &OwnedMutexGuard<ExclusiveController>| exclusive.controller.is_mere_heartbeat(&request);
-        let Some(exclusive) = free.filter(changes_nothing) else {
+        let changes_nothing = |active: &Active| active.controller.is_mere_heartbeat(&request);
+        let free = self.0.seat.free_turn();
+        let Some(turn) = free.filter(|turn| turn.as_ref().is_some_and(changes_nothing)) else {
             return self
                 .judge(move |controller, moment| controller.heartbeat(moment, &request))
                 .await;
         };
         let decided = self
             .0
-            .decide(exclusive, |controller, moment| controller.heartbeat(moment, &request));
+            .decide(turn, |controller, moment| controller.heartbeat(moment, &request));
         self.judged(decided).await
     }
 }
 
 impl Shared {
-    /// Runs a decision on the calling thread, and wakes the thread that flushes. The caller must not send the reply
-    /// before the log is committed up to the returned offset. That holds for a reply without records, too, because it
-    /// may depend on earlier decisions.
-    pub fn decide<R>(
+    /// Runs a decision on the calling thread. Even a reply without records has to wait for the end of the log, because
+    /// it may depend on earlier decisions.
+    pub(super) fn decide<R>(
         &self,
-        mut exclusive: OwnedMutexGuard<ExclusiveController>,
+        mut turn: Turn,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R>,
-    ) -> Result<(R, Offset), Undecided> {
-        let before = {
-            let state = self.lock();
-            if state.stopped {
-                return Err(Undecided::Stopped);
-            }
-            state.news_end
+    ) -> Result<Decided<R>, Undecided> {
+        let Some(active) = turn.as_mut() else {
+            return Err(self.why_not_active());
         };
-        let decided = self.carry_out(&mut exclusive, decide);
-        let end = self.lock().news_end;
-        drop(exclusive);
-        if end > before {
-            self.wake_writer();
-        }
-        self.decided.notify_one();
+        let decided = self.carry_out(active, decide);
+        self.seat.decided.notify_one();
         match decided {
-            Ok(reply) => Ok((reply, end)),
+            Ok(reply) => Ok(Decided {
+                reply,
+                end: active.controller.end(),
+                committed: active.committed.clone(),
+            }),
             Err(Failure::Judging) => Err(Undecided::Refused),
             Err(Failure::Unwritable(why)) => {
                 tracing::warn!("A command was refused, for it cannot be written: {why}.");
                 Err(Undecided::Refused)
             }
+            Err(Failure::NotLeader) => {
+                *turn = None;
+                Err(self.why_not_active())
+            }
             Err(Failure::Store(error)) => {
-                self.fail(&error);
+                *turn = None;
+                self.fail(error);
                 Err(Undecided::Stopped)
             }
         }
@@ -131,76 +118,77 @@ impl Shared {
     /// command that cannot be written changes nothing.
     fn carry_out<R>(
         &self,
-        exclusive: &mut ExclusiveController,
+        active: &mut Active,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R>,
     ) -> Result<R, Failure> {
-        let now = self.clock.now();
-        let ExclusiveController { controller, random } = exclusive;
+        self.follow_quorum(active)?;
+        let mut moment = Moment {
+            now: self.clock.uptime(),
+            date: self.clock.now(),
+            random: &mut active.random,
+        };
         // If the decision panics, it has changed nothing yet. The panic was already logged.
-        let judged = panic::catch_unwind(AssertUnwindSafe(|| {
-            decide(
-                controller,
-                &mut Moment {
-                    now: self.clock.uptime(),
-                    date: now,
-                    random,
-                },
-            )
-        }));
+        let judged = panic::catch_unwind(AssertUnwindSafe(|| decide(&active.controller, &mut moment)));
         let outcome = judged.map_err(|_| Failure::Judging)?;
-        let level = level(controller, &outcome.records);
-        let drafts = self.store.draft(outcome.records, level, outcome.atomic);
-        let drafts = drafts.map_err(Failure::Unwritable)?;
+        let level = level(&active.controller, &outcome.records);
+        let most_bytes = self.store.settings().batch_bytes as usize;
+        let drafts = draft(outcome.records, level, outcome.atomic, most_bytes).map_err(Failure::Unwritable)?;
         if outcome.upgrades_quorum {
-            self.upgrade_quorum(controller, now)?;
+            self.upgrade_quorum(active)?;
         }
-        for draft in drafts {
-            self.append(controller, draft, now)?;
+        for draft in &drafts {
+            self.append(active, draft)?;
         }
-        outcome.notes.iter().for_each(|note| controller.remember(note));
+        outcome.notes.iter().for_each(|note| active.controller.remember(note));
         Ok(outcome.reply)
     }
 
-    /// Applies one batch to the controller and appends it to the log. It is not flushed yet.
-    fn append(&self, controller: &mut Controller, draft: Draft, now: Timestamp) -> Result<(), StoreError> {
-        let base_offset = controller.end();
-        // The records are applied before they are appended, so that contradicting records never reach the log. If this
-        // or the append fails, the quorum stops, and the applied state is never visible.
-        let applied = controller.apply(base_offset, self.store.epoch(), &draft.records);
-        applied.map_err(|error| StoreError::contradiction(&error))?;
-        let (appended_at, size) = self.store.append(&draft, now)?;
-        assert_eq!(appended_at, base_offset, "the log and the controller count alike");
-        self.appended(controller, (base_offset, size), draft.records, now);
-        Ok(())
-    }
-
-    /// Moves the voters from the configuration into the log (kraft.version 1).
-    fn upgrade_quorum(&self, controller: &mut Controller, now: Timestamp) -> Result<(), StoreError> {
-        let base_offset = controller.end();
-        let voter = (self.identity.directory, self.identity.endpoints.as_slice());
-        let (last_offset, size) = self.store.upgrade_quorum(voter, now)?;
-        let kraft_version = self.store.kraft_version(last_offset);
-        controller.quorum_upgraded(kraft_version, last_offset, self.store.epoch());
-        self.appended(controller, (base_offset, size), Vec::new(), now);
-        Ok(())
-    }
-
-    /// Publishes a batch to the tasks that flush and serve it. It becomes visible to others after the flush.
-    fn appended(
-        &self,
-        controller: &mut Controller,
-        (base_offset, size): (Offset, usize),
-        records: Vec<MetadataRecord>,
-        now: Timestamp,
-    ) {
-        let (image, _) = controller.publish();
-        let batch = MetadataBatch {
-            base_offset,
-            last_offset: controller.end() - 1,
-            epoch: self.store.epoch(),
-            timestamp: now,
-            records,
+    /// Checks that the term goes on, and tells the controller of the control records that the quorum has appended.
+    fn follow_quorum(&self, active: &mut Active) -> Result<(), Failure> {
+        let core = self.core.lock();
+        let status = core.replica.status();
+        if core.has_ended || (status.role, status.epoch) != (RoleName::Leader, active.epoch) {
+            return Err(Failure::NotLeader);
+        }
+        let refused = core.replica.check_upgrade(active.epoch, LATEST_KRAFT_VERSION).err();
+        let facts = QuorumFacts {
+            kraft_version: status.kraft_version,
+            why_no_upgrade: refused.map(|refused| refused.message.unwrap_or_default()),
         };
-        self.lock().appended(Arc::new(batch), image, size);
+        active
+            .controller
+            .follow_quorum(facts, status.log_end.offset, active.epoch);
+        Ok(())
+    }
+
+    /// Applies one batch to the controller, and passes it to the quorum.
+    fn append(&self, active: &mut Active, draft: &Draft) -> Result<(), Failure> {
+        let controller = &mut active.controller;
+        let base_offset = controller.end();
+        // The records are applied before they are appended, so that contradicting records never reach the log.
+        let applied = controller.apply(base_offset, active.epoch, &draft.records);
+        applied.map_err(|error| Failure::Store(StoreError::contradiction(&error)))?;
+        controller.publish();
+        let mut core = self.core.lock();
+        if core.has_ended {
+            return Err(Failure::NotLeader);
+        }
+        let end = core.replica.status().log_end.offset;
+        let actions = core.replica.append(self.now(), active.epoch, &draft.values);
+        let actions = actions.map_err(|_| Failure::NotLeader)?;
+        assert_eq!(end, base_offset, "the log and the controller count alike");
+        self.hand_on(&mut core, actions);
+        Ok(())
+    }
+
+    /// Moves the voters from the configuration into the log (kraft.version 1). The decision has checked that this is
+    /// possible, so it fails only if the term is over.
+    fn upgrade_quorum(&self, active: &mut Active) -> Result<(), Failure> {
+        {
+            let mut core = self.core.lock();
+            let actions = core.replica.upgrade(self.now(), active.epoch, LATEST_KRAFT_VERSION);
+            self.hand_on(&mut core, actions.map_err(|_| Failure::NotLeader)?);
+        }
+        self.follow_quorum(active)
     }
 }

@@ -2,19 +2,19 @@
 //!
 //! All functions block.
 //!
-//! A snapshot has the whole metadata up to an offset, so the log before it can be deleted (KIP-630). The leader's store
-//! (`metadata_store.rs`) and the observer's store (`observer_store.rs`) both use this type.
+//! A snapshot has the whole metadata up to an offset, so the log before it can be deleted (KIP-630).
 
-use crate::quorum::metadata_store::{StoreError, StoreSettings};
 use crate::quorum::snapshots;
+use crate::quorum::store_error::StoreError;
+use bytes::Bytes;
+use ottla_base::config::BrokerConfig;
 use ottla_base::locks::{Mutex, MutexGuard};
 use ottla_base::record::batch::batches;
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{Offset, Timestamp};
 use ottla_decisions::metadata::{Image, MetadataVersion};
-use ottla_decisions::raft::entries;
-use ottla_decisions::raft::entries::Entry;
+use ottla_decisions::raft::replica::StoredSnapshot;
 use ottla_decisions::raft::snapshot::{SnapshotBuilder, SnapshotHead, SnapshotId, read_snapshot};
-use ottla_disk::log::Log;
+use ottla_disk::log::{Log, LogSettings};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
@@ -22,6 +22,55 @@ use std::path::{Path, PathBuf};
 
 /// Number of bytes that are read at once during replay.
 const CHUNK_BYTES: u32 = 4 << 20;
+
+/// Settings of the metadata log.
+#[derive(Clone, Debug)]
+pub struct StoreSettings {
+    /// Maximum size of a batch that the leader writes.
+    pub batch_bytes: u32,
+    pub segment_bytes: u32,
+    pub segment_ms: i64,
+    /// `metadata.max.retention.bytes`, for the log and its snapshots together; negative for no limit.
+    pub retention_bytes: i64,
+    /// `metadata.max.retention.ms`; negative for no limit.
+    pub retention_ms: i64,
+    pub file_delete_delay_ms: i64,
+    /// `metadata.log.max.record.bytes.between.snapshots`.
+    pub snapshot_bytes: u64,
+    /// `metadata.log.max.snapshot.interval.ms`; 0 if time alone causes no snapshot.
+    pub snapshot_interval_ms: i64,
+}
+
+impl StoreSettings {
+    pub fn new(config: &BrokerConfig) -> StoreSettings {
+        let internal = config.internal_metadata_segment_bytes();
+        let segment_bytes = internal.unwrap_or_else(|| config.metadata_segment_bytes().into());
+        let segment_bytes = u32::try_from(segment_bytes).unwrap_or(1 << 30);
+        let batch_bytes = u32::try_from(config.internal_metadata_batch_bytes()).unwrap_or(0);
+        StoreSettings {
+            batch_bytes: batch_bytes.min(segment_bytes),
+            segment_bytes,
+            segment_ms: config.metadata_segment_ms(),
+            retention_bytes: config.metadata_max_retention_bytes(),
+            retention_ms: config.metadata_max_retention_ms(),
+            file_delete_delay_ms: config.internal_metadata_delete_delay_ms(),
+            snapshot_bytes: u64::try_from(config.metadata_snapshot_max_new_bytes()).unwrap_or(u64::MAX),
+            snapshot_interval_ms: config.metadata_snapshot_max_interval_ms(),
+        }
+    }
+
+    /// Settings for the underlying `Log`. Its own retention is off, because records may go only once a snapshot has
+    /// them.
+    pub(super) fn for_log(&self) -> LogSettings {
+        LogSettings {
+            delete: false,
+            segment_bytes: self.segment_bytes,
+            segment_ms: self.segment_ms,
+            file_delete_delay_ms: self.file_delete_delay_ms,
+            ..LogSettings::default()
+        }
+    }
+}
 
 /// The metadata log and its snapshots.
 pub struct MetadataFiles {
@@ -46,20 +95,13 @@ impl MetadataFiles {
         &self.folder
     }
 
-    /// The greatest leader epoch that this node has ever seen.
-    pub fn greatest_epoch(&self) -> Result<LeaderEpoch, StoreError> {
-        let remembered = snapshots::read_quorum_state(&self.folder)?.map_or(0, |state| state.leader_epoch);
-        let snapshot = self.latest_snapshot().map_or(0, |id| id.epoch);
-        Ok(remembered.max(snapshot).max(self.log.latest_epoch().unwrap_or(0)))
-    }
-
-    /// Passes the entries from `from` on to `hand`, one batch at a time with its size, up to the batch that holds
-    /// `until`.
-    pub fn walk(
+    /// Passes the batches from `from` on to `hand`, in pieces, up to the batch that holds `until`. A piece may end with
+    /// an incomplete batch, with which the next piece begins.
+    pub fn each_piece(
         &self,
         from: Offset,
         until: Offset,
-        mut hand: impl FnMut(usize, Vec<Entry>) -> Result<(), StoreError>,
+        mut hand: impl FnMut(&Bytes) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let mut next = from;
         while next < until {
@@ -70,21 +112,12 @@ impl MetadataFiles {
             if bytes.is_empty() {
                 return Ok(());
             }
-            let before = next;
-            // The last batch of a chunk may be incomplete. Then the next chunk begins with it.
-            for batch in batches(&bytes) {
-                let found = entries::of_batch(&batch);
-                let mut found = found.map_err(|error| StoreError::damage("the metadata log is damaged", error))?;
-                found.retain(|entry| entry.offset >= next);
-                if let Some(last) = found.last() {
-                    next = last.offset + 1;
-                    hand(batch.size(), found)?;
-                }
-            }
-            if next == before {
+            hand(&bytes)?;
+            let end = batches(&bytes).last().map(|batch| batch.header.next_offset());
+            next = end.filter(|end| *end > next).ok_or_else(|| {
                 let at = format_args!("no whole batch at offset {next}");
-                return Err(StoreError::damage("the metadata log is damaged", at));
-            }
+                StoreError::damage("the metadata log is damaged", at)
+            })?;
         }
         Ok(())
     }
@@ -119,8 +152,14 @@ impl MetadataFiles {
         }
     }
 
+    /// A snapshot with the size of its file.
+    pub fn stored(&self, id: SnapshotId) -> StoredSnapshot {
+        let size = i64::try_from(snapshots::size(&self.folder, id)).unwrap_or(i64::MAX);
+        StoredSnapshot { id, size }
+    }
+
     /// Writes a snapshot of a committed image.
-    pub fn take_snapshot(&self, image: &Image, head: &SnapshotHead, now: Timestamp) -> Result<(), StoreError> {
+    pub fn take_snapshot(&self, image: &Image, head: &SnapshotHead, now: Timestamp) -> Result<SnapshotId, StoreError> {
         let id = SnapshotId {
             end_offset: image.offset + 1,
             epoch: image.epoch,
@@ -137,7 +176,7 @@ impl MetadataFiles {
         }
         snapshots::write(&self.folder, id, &builder.finish())?;
         self.snapshots().insert(id);
-        Ok(())
+        Ok(id)
     }
 
     /// Starts the log anew after a snapshot that was fetched from the leader. Removes all older records and snapshots.

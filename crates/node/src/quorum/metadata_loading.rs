@@ -3,15 +3,16 @@
 //! The state is the latest snapshot that can be read, plus the records after it. Damage before that snapshot does no
 //! harm. Damage after it, or a gap between the two, is an error.
 
-use crate::quorum::metadata_files::MetadataFiles;
-use crate::quorum::metadata_store::{StoreError, StoreSettings};
+use crate::quorum::metadata_files::{MetadataFiles, StoreSettings};
 use crate::quorum::snapshots;
+use crate::quorum::store_error::StoreError;
 use bytes::Bytes;
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use ottla_decisions::metadata::{MetadataRecord, Replay};
 use ottla_decisions::raft::entries::Entry;
 use ottla_decisions::raft::epoch::VoterSet;
+use ottla_decisions::raft::replica::LogOutline;
 use ottla_decisions::raft::snapshot::{SnapshotError, SnapshotHead, SnapshotId, read_snapshot};
 use ottla_disk::log::{Log, LogLocation, OpenHow};
 use ottla_schema::no_op_record::NoOpRecord;
@@ -29,8 +30,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Reads a snapshot. Also returns the timestamp of its last record.
-    pub fn from_snapshot(bytes: &[u8], id: SnapshotId) -> Result<(Cluster, Timestamp), StoreError> {
+    /// Reads a snapshot.
+    pub fn from_snapshot(bytes: &[u8], id: SnapshotId) -> Result<Cluster, StoreError> {
         let mut cluster = Cluster::default();
         let (mut count, mut wrong) = (0, None);
         let head = read_snapshot(bytes, |value| {
@@ -39,7 +40,7 @@ impl Cluster {
             wrong = wrong.take().or(applied.err());
             count += 1;
         });
-        let SnapshotHead { last_contained, voters } = head.map_err(|error| match error {
+        let SnapshotHead { voters, .. } = head.map_err(|error| match error {
             SnapshotError::Unknown => StoreError::new("a snapshot cannot be read", error),
             _ => StoreError::damage("a snapshot is damaged", error),
         })?;
@@ -49,7 +50,7 @@ impl Cluster {
         cluster.voters = voters;
         cluster.replay.passed(id.end_offset - 1, id.epoch);
         cluster.replay.publish();
-        Ok((cluster, last_contained))
+        Ok(cluster)
     }
 
     /// Applies one batch and returns its records.
@@ -127,14 +128,35 @@ impl Loaded {
         })
     }
 
-    /// Applies the whole log. Only for callers that know that all of it is committed.
-    pub fn replay_log(&mut self) -> Result<(), StoreError> {
-        let end = self.files.log.end_offset();
-        let cluster = &mut self.cluster;
-        self.files
-            .walk(self.from, end, |_, entries| cluster.apply(entries).map(drop))?;
-        self.cluster.replay.publish();
-        Ok(())
+    /// Describes the log for the state machine. It begins at the latest snapshot, so a follower that is behind that one
+    /// fetches the snapshot, and the start need not read older records.
+    pub fn outline(&self) -> Result<LogOutline, StoreError> {
+        let damaged = |fault| StoreError::damage("the metadata log is damaged", fault);
+        let mut outline = LogOutline::starting_at(SnapshotId::FORMATTED);
+        if let Some(id) = self.files.latest_snapshot() {
+            let begun = LogOutline::starting_at(id).with_snapshot(self.files.stored(id), self.cluster.voters.as_ref());
+            outline = begun.map_err(damaged)?;
+        }
+        let extend = |piece: &Bytes| outline.extend(piece, LeaderEpoch::MAX).map(drop).map_err(damaged);
+        self.files.each_piece(self.from, self.files.log.end_offset(), extend)?;
+        Ok(outline)
+    }
+}
+
+/// The records in `bootstrap.checkpoint`, which formatting has left next to the metadata folder.
+pub fn bootstrap_records(folder: &Path) -> Result<Vec<MetadataRecord>, StoreError> {
+    let bytes = folder.parent().map(snapshots::read_bootstrap).transpose()?.flatten();
+    let bytes = bytes.ok_or_else(|| StoreError::of("it is empty, and bootstrap.checkpoint is missing".into()))?;
+    let mut records = Vec::new();
+    let mut wrong = None;
+    let head = read_snapshot(&bytes, |value| match MetadataRecord::decode(value) {
+        Ok(record) => records.push(record),
+        Err(error) => wrong = Some(error),
+    });
+    match (head, wrong) {
+        (Ok(_), None) => Ok(records),
+        (Err(error), _) => Err(StoreError::new("bootstrap.checkpoint cannot be read", error)),
+        (_, Some(error)) => Err(StoreError::new("bootstrap.checkpoint cannot be read", error)),
     }
 }
 
@@ -147,7 +169,7 @@ fn latest_snapshot(
     for id in ids.iter().rev() {
         let read = snapshots::read(folder, *id).map_err(StoreError::from);
         match read.and_then(|bytes| Cluster::from_snapshot(&bytes, *id)) {
-            Ok((cluster, _)) => return (cluster, Some(*id)),
+            Ok(cluster) => return (cluster, Some(*id)),
             Err(error) => warnings.push(format!("Snapshot {} cannot be read: {error}.", id.file_name())),
         }
     }
@@ -193,7 +215,8 @@ fn open_log(
     }
     // The snapshot was fetched from the leader, but the log was not replaced yet. Its records may never have been
     // committed, so the log starts anew after the snapshot.
-    let overtaken = latest.is_some_and(|id| log.latest_epoch().is_some_and(|epoch| epoch < id.epoch));
+    let is_older = |epoch: Option<LeaderEpoch>| epoch.zip(latest).is_some_and(|(epoch, id)| epoch < id.epoch);
+    let overtaken = is_older(log.latest_epoch()) || [from - 1, from].into_iter().any(|offset| is_older(log.epoch_at(offset)));
     if log.end_offset() < from || overtaken {
         let begun = log.truncate_fully_and_start_at(from, now);
         begun.map_err(|error| StoreError::new("cannot begin the metadata log", error.message))?;

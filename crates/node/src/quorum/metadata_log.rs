@@ -3,7 +3,7 @@
 //! A reader subscribes to `news`, calls `read` until it returns no batches, and then waits for the next change.
 //! `observer.rs` does that.
 
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{LeaderEpoch, Offset};
 use ottla_decisions::metadata::{Image, MetadataRecord};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -14,17 +14,7 @@ pub struct MetadataBatch {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub epoch: LeaderEpoch,
-    pub timestamp: Timestamp,
     pub records: Vec<MetadataRecord>,
-}
-
-impl MetadataBatch {
-    /// Whether the batch contains only no-op records, which an idle controller writes regularly. Control batches do not
-    /// count.
-    pub(crate) fn is_sign_of_life(&self) -> bool {
-        let says_nothing = |record: &MetadataRecord| matches!(record, MetadataRecord::NoOp(_));
-        !self.records.is_empty() && self.records.iter().all(says_nothing)
-    }
 }
 
 /// Result of a read.
@@ -47,7 +37,6 @@ pub trait MetadataLog: Send + Sync {
     /// fetched. An image that includes them is up to date.
     fn first_end(&self) -> watch::Receiver<Option<Offset>>;
 
-    /// Changes when records are committed. No-op records alone are reported later, together with others. Closes when
-    /// the log closes.
+    /// Changes when records are committed.
     fn news(&self) -> watch::Receiver<Offset>;
 }

@@ -1,393 +1,324 @@
-//! The metadata log of a quorum with a single voter: opens, replays, appends and flushes it.
+//! This node's copy of the metadata log, with its snapshots, and the metadata up to the high watermark.
 //!
-//! All functions block. If a damaged log leaves anything uncertain, they return an error, because metadata must not be
-//! guessed.
+//! The store is the same for a leader, a follower and an observer. Batches are appended at once, but applied only when
+//! they are committed (`commit`). Until then, a new leader may still have them truncated.
 //!
-//! `append` only reaches the page cache. Records count as committed after `flush`, which also moves the high watermark,
-//! because there is no other voter to wait for.
+//! All functions that access files block. `write` and `commit` must be called one at a time.
 
-use crate::quorum::drafts::{Draft, Unwritable, draft};
-use crate::quorum::metadata_files::MetadataFiles;
-use crate::quorum::metadata_loading::{Cluster, Loaded};
+use crate::quorum::metadata_files::{MetadataFiles, StoreSettings};
+use crate::quorum::metadata_loading::{Cluster, Loaded, bootstrap_records};
+use crate::quorum::metadata_log::{MetadataBatch, MetadataRead};
 use crate::quorum::snapshots;
-use bytes::Bytes;
-use ottla_base::config::BrokerConfig;
+use crate::quorum::store_error::StoreError;
+use crate::quorum::tail::Tail;
+use ottla_base::locks::Mutex;
+use ottla_base::record::batch::{Batch, batches};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
-use ottla_decisions::metadata::{Endpoint, Image, MetadataRecord, MetadataVersion, Replay};
-use ottla_decisions::raft::entries::data_batch;
-use ottla_decisions::raft::epoch::{VoterSet, begin_epoch, upgrade, voter};
+use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_decisions::metadata::{Image, MetadataRecord, Replay};
+use ottla_decisions::raft::entries;
+use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::quorum_state::QuorumState;
-use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId, read_snapshot};
-use ottla_disk::log::{How, Log, LogLocation, LogSettings};
-use ottla_schema::voters_record::VotersRecord;
-use ottla_schema::wire::Reader;
-use ottla_schema::{Message, voters_record};
-use std::fs::File;
-use std::path::Path;
-use std::sync::OnceLock;
-use std::{fmt, io};
+use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
+use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
+use ottla_disk::log::{LogLocation, ReadError};
+use ottla_schema::file_range::FileRange;
+use ottla_schema::writer::Records;
+use std::sync::Arc;
 
 pub use ottla_decisions::raft::questions::TOPIC;
 
-/// Why the metadata log cannot be used, in one line.
-#[derive(Debug)]
-pub struct StoreError {
-    text: String,
-    /// Whether the cause is damaged files. See `is_damage`.
-    damage: bool,
-}
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for StoreError {}
-
-impl StoreError {
-    pub(super) fn new(what: &str, why: impl fmt::Display) -> StoreError {
-        StoreError::of(format!("{what}: {why}"))
-    }
-
-    pub(super) fn of(text: String) -> StoreError {
-        StoreError { text, damage: false }
-    }
-
-    /// An error for damaged files.
-    pub(super) fn damage(what: &str, why: impl fmt::Display) -> StoreError {
-        StoreError {
-            damage: true,
-            ..StoreError::new(what, why)
-        }
-    }
-
-    /// An error for records that this node has written but cannot apply.
-    pub(super) fn contradiction(error: &dyn fmt::Display) -> StoreError {
-        StoreError::new("the metadata contradicts itself", error)
-    }
-
-    /// Whether files are damaged. Another node may have good copies of them.
-    pub(super) fn is_damage(&self) -> bool {
-        self.damage
-    }
-}
-
-impl From<io::Error> for StoreError {
-    fn from(error: io::Error) -> StoreError {
-        StoreError::of(error.to_string())
-    }
-}
-
-/// Settings of the metadata log.
-#[derive(Clone, Debug)]
-pub struct StoreSettings {
-    /// Maximum size of a batch that the leader writes.
-    pub batch_bytes: u32,
-    pub segment_bytes: u32,
-    pub segment_ms: i64,
-    /// `metadata.max.retention.bytes`, for the log and its snapshots together; negative for no limit.
-    pub retention_bytes: i64,
-    /// `metadata.max.retention.ms`; negative for no limit.
-    pub retention_ms: i64,
-    pub file_delete_delay_ms: i64,
-    /// Voters from `controller.quorum.voters`. They count as long as the log itself contains no voters.
-    pub static_voters: Vec<NodeId>,
-}
-
-impl StoreSettings {
-    pub fn new(config: &BrokerConfig) -> StoreSettings {
-        let internal = config.internal_metadata_segment_bytes();
-        let segment_bytes = internal.unwrap_or_else(|| config.metadata_segment_bytes().into());
-        let segment_bytes = u32::try_from(segment_bytes).unwrap_or(1 << 30);
-        let batch_bytes = u32::try_from(config.internal_metadata_batch_bytes()).unwrap_or(0);
-        StoreSettings {
-            batch_bytes: batch_bytes.min(segment_bytes),
-            segment_bytes,
-            segment_ms: config.metadata_segment_ms(),
-            retention_bytes: config.metadata_max_retention_bytes(),
-            retention_ms: config.metadata_max_retention_ms(),
-            file_delete_delay_ms: config.internal_metadata_delete_delay_ms(),
-            static_voters: config.voters.iter().map(|(id, _)| *id).collect(),
-        }
-    }
-
-    /// Settings for the underlying `Log`. Its own retention is off, because records may go only once a snapshot has
-    /// them.
-    pub(super) fn for_log(&self) -> LogSettings {
-        LogSettings {
-            delete: false,
-            segment_bytes: self.segment_bytes,
-            segment_ms: self.segment_ms,
-            file_delete_delay_ms: self.file_delete_delay_ms,
-            ..LogSettings::default()
-        }
-    }
-}
-
-/// The metadata log, as the quorum leader uses it.
+/// The metadata log of this node.
 pub struct MetadataStore {
     files: MetadataFiles,
-    node_id: NodeId,
-    /// The leader epoch of this run: one more than any that the files knew at the start.
-    epoch: LeaderEpoch,
-    /// The voters in the log. Empty with kraft.version 0, where they are in the configuration.
-    voters: OnceLock<Voters>,
+    progress: Mutex<Progress>,
+    /// The latest committed batches, from which the `Observer` of this node reads.
+    tail: Mutex<Tail>,
 }
 
-/// The voters that the log contains.
-struct Voters {
-    set: VoterSet,
-    directory: Uuid,
-    /// Offset of the voters record; -1 if the log already had it when it was opened.
-    since: Offset,
+/// State after applying the committed records.
+struct Progress {
+    cluster: Cluster,
+    /// The first offset that is not applied yet.
+    next: Offset,
+    stable: Stable,
+    /// Bytes that were committed since the latest snapshot.
+    unsnapped_bytes: u64,
+    last_snapshot: Timestamp,
+    /// End offset of the latest snapshot.
+    snapped: Offset,
+}
+
+/// The cluster after a batch that leaves no metadata transaction open. Only such a state may be written as a snapshot,
+/// because an open transaction may still be aborted.
+#[derive(Clone)]
+struct Stable {
+    image: Arc<Image>,
+    voters: Option<VoterSet>,
+    /// Timestamp of the last record in this state; -1 if it is unknown.
+    written: Timestamp,
+}
+
+impl Progress {
+    /// The state of a snapshot that ends at `end`.
+    fn at_snapshot(mut cluster: Cluster, end: Offset, now: Timestamp) -> Progress {
+        let stable = Stable {
+            image: cluster.replay.publish().0,
+            voters: cluster.voters.clone(),
+            written: -1,
+        };
+        Progress {
+            cluster,
+            next: end,
+            stable,
+            unsnapped_bytes: 0,
+            last_snapshot: now,
+            snapped: end,
+        }
+    }
+
+    /// Whether a snapshot is due, by size or by time, and would contain anything that the last one does not.
+    fn snapshot_is_due(&self, settings: &StoreSettings, now: Timestamp) -> bool {
+        let interval = settings.snapshot_interval_ms;
+        let late = interval > 0 && now - self.last_snapshot >= interval;
+        let due = self.unsnapped_bytes >= settings.snapshot_bytes || late;
+        // A long metadata transaction may not have changed the image yet. Without a metadata version the cluster has no
+        // content yet.
+        let image = &self.stable.image;
+        due && image.offset >= self.snapped && image.metadata_version().is_some()
+    }
 }
 
 /// Result of opening the store.
 pub struct Opened {
     pub store: MetadataStore,
-    /// The cluster metadata after all records of the log.
-    pub replay: Replay,
-    /// Records that the first controller of a new cluster must write.
-    pub bootstrap: Vec<MetadataRecord>,
+    pub outline: LogOutline,
+    /// The content of `quorum-state`, if that can be read.
+    pub state: Option<QuorumState>,
+    /// Problems that did not prevent the opening. The caller logs them.
     pub warnings: Vec<String>,
 }
 
 impl MetadataStore {
-    /// Opens the metadata log in a formatted folder. This node must be the only voter.
-    pub fn open(
-        place: LogLocation,
-        settings: StoreSettings,
-        node_id: NodeId,
-        now: Timestamp,
-    ) -> Result<Opened, StoreError> {
-        let static_voters = settings.static_voters.clone();
-        let mut loaded = Loaded::open(place, settings, now)?;
-        loaded.replay_log()?;
-        let Loaded {
-            files,
-            cluster,
-            warnings,
-            ..
-        } = loaded;
-        let Cluster { replay, voters } = cluster;
-        let directory = check_voters(voters.as_ref(), &static_voters, node_id)?;
-        let known = voters.map(|set| Voters {
-            set,
-            directory,
-            since: -1,
-        });
-        let bootstrap = match replay.image().metadata_version() {
-            Some(_) => Vec::new(),
-            None => bootstrap_records(files.folder())?,
-        };
+    /// Opens the log, or creates it. The records after the snapshot are not applied here, because this node does not
+    /// know yet which of them are committed.
+    pub fn open(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Opened, StoreError> {
+        let loaded = Loaded::open(place, settings, now)?;
+        let outline = loaded.outline()?;
+        let state = snapshots::read_quorum_state(loaded.files.folder())?;
+        let progress = Progress::at_snapshot(loaded.cluster, loaded.from, now);
         let store = MetadataStore {
-            epoch: files.greatest_epoch()?.saturating_add(1),
-            files,
-            node_id,
-            voters: known.map_or_else(OnceLock::new, OnceLock::from),
+            files: loaded.files,
+            tail: Mutex::new(Tail::beginning_with(progress.stable.image.clone())),
+            progress: Mutex::new(progress),
         };
         Ok(Opened {
             store,
-            replay,
-            bootstrap,
-            warnings,
+            outline,
+            state,
+            warnings: loaded.warnings,
         })
     }
 
-    /// Begins a new leader epoch. It is stored in `quorum-state` before the log contains it. The log also gets this
-    /// node's current addresses, if they have changed.
-    pub fn begin_epoch(&mut self, endpoints: &[Endpoint], now: Timestamp) -> Result<(), StoreError> {
-        let mut is_news = self.log().end_offset() == 0;
-        if let Some(known) = self.voters.get_mut()
-            && let Some(set) = known.set.updated(&this_voter(self.node_id, known.directory, endpoints))
-        {
-            known.set = set;
-            is_news = true;
-        }
-        let voters = self.voters.get().map(|voters| &voters.set);
-        let listed = voters.is_none().then(|| vec![self.node_id]);
-        snapshots::write_quorum_state(
-            self.files.folder(),
-            &QuorumState::led_by(self.node_id, self.epoch, listed),
-        )?;
-        let news = voters.filter(|_| is_news);
-        let batch = begin_epoch(self.log().end_offset(), self.epoch, self.node_id, news, now);
-        self.append_batch(&batch, now).map(|_| ())
-    }
-
-    /// Encodes records as they would be in the log, without writing them.
-    pub(crate) fn draft(
-        &self,
-        records: Vec<MetadataRecord>,
-        level: MetadataVersion,
-        atomic: bool,
-    ) -> Result<Vec<Draft>, Unwritable> {
-        draft(records, level, atomic, self.files.settings.batch_bytes as usize)
-    }
-
-    /// Appends one batch to the page cache. Returns its first offset and its size.
-    pub fn append(&self, draft: &Draft, now: Timestamp) -> Result<(Offset, usize), StoreError> {
-        let batch = data_batch(self.log().end_offset(), self.epoch, now, draft.values.iter());
-        self.append_batch(&batch, now).map(|base| (base, batch.len()))
-    }
-
-    /// Writes the only voter into the log (kraft.version 1), which cannot be undone. Returns the offset of the last
-    /// record and the size of the batch.
-    pub(crate) fn upgrade_quorum(
-        &self,
-        (directory, endpoints): (Uuid, &[Endpoint]),
-        now: Timestamp,
-    ) -> Result<(Offset, usize), StoreError> {
-        let set = VoterSet::of([this_voter(self.node_id, directory, endpoints)]);
-        let batch = upgrade(self.log().end_offset(), self.epoch, &set, now);
-        let since = self.append_batch(&batch, now)? + 1;
-        let known = Voters { set, directory, since };
-        match self.voters.set(known) {
-            Ok(()) => Ok((since, batch.len())),
-            Err(_) => Err(StoreError::contradiction(&"its quorum was upgraded twice")),
+    /// Like `open`, but a damaged log is deleted with all its snapshots, and will be fetched again. A voter must not do
+    /// that, because the others count on its records.
+    pub fn open_or_discard(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Opened, StoreError> {
+        match MetadataStore::open(place.clone(), settings.clone(), now) {
+            Err(error) if error.is_damage() => {
+                snapshots::throw_away_log(&place.folder)?;
+                let mut opened = MetadataStore::open(place, settings, now)?;
+                let warning = format!("The metadata log is fetched again from its beginning: {error}.");
+                opened.warnings.push(warning);
+                Ok(opened)
+            }
+            other => other,
         }
     }
 
-    /// Appends a finished batch in this node's epoch, and returns its first offset.
-    fn append_batch(&self, batch: &Bytes, now: Timestamp) -> Result<Offset, StoreError> {
-        let appended = self.log().append(batch, &How::raft(self.epoch), now);
-        appended
-            .map(|appended| appended.first_offset)
-            .map_err(|error| StoreError::new("cannot write metadata", error.message))
+    pub fn settings(&self) -> &StoreSettings {
+        &self.files.settings
     }
 
-    /// Flushes everything below `up_to`, and moves the high watermark there.
-    pub fn flush(&self, up_to: Offset, now: Timestamp) -> Result<(), StoreError> {
+    /// The offset that the next record will get.
+    pub fn end_offset(&self) -> Offset {
+        self.files.log.end_offset()
+    }
+
+    /// All records below this offset are on the disk.
+    pub fn flushed_end(&self) -> Offset {
+        self.files.log.recovery_point()
+    }
+
+    /// Changes the files. An append only reaches the page cache; all other writes are durable when this returns.
+    pub fn write(&self, write: &Write, now: Timestamp) -> Result<(), StoreError> {
+        let log = &self.files.log;
+        match write {
+            Write::QuorumState(state) => Ok(snapshots::write_quorum_state(self.files.folder(), state)?),
+            Write::Append(batches) => {
+                let appended = log.append_as_follower(batches, LeaderEpoch::MAX, now);
+                appended
+                    .map(drop)
+                    .map_err(|error| StoreError::new("cannot write metadata", error.message))
+            }
+            Write::Truncate(to) => {
+                tracing::info!("The metadata log is cut at offset {to}, from where on its leader has another.");
+                let cut = log.truncate_to(*to, now);
+                cut.map_err(|error| StoreError::new("cannot cut the metadata log", error.message))
+            }
+            Write::InstallSnapshot(id, bytes) => self.install_snapshot(*id, bytes, now),
+        }
+    }
+
+    /// Stores a snapshot of the leader. It replaces the log and everything known so far.
+    fn install_snapshot(&self, id: SnapshotId, bytes: &[u8], now: Timestamp) -> Result<(), StoreError> {
+        let cluster = Cluster::from_snapshot(bytes, id)?;
+        snapshots::write(self.files.folder(), id, bytes)?;
+        self.files.begin_at(id, now)?;
+        let progress = Progress::at_snapshot(cluster, id.end_offset, now);
+        *self.tail.lock() = Tail::beginning_with(progress.stable.image.clone());
+        *self.progress.lock() = progress;
+        tracing::info!("The metadata begins with snapshot {}.", id.file_name());
+        Ok(())
+    }
+
+    /// Flushes all records below `end`.
+    pub fn flush(&self, end: Offset, now: Timestamp) -> Result<(), StoreError> {
         if holds(Rule::SyncMetadata) {
-            let flushed = self.log().flush(up_to, now);
+            let flushed = self.files.log.flush(end, now);
             flushed.map_err(|error| StoreError::new("cannot flush metadata", error.message))?;
         }
-        self.log().advance_high_watermark(up_to);
         Ok(())
+    }
+
+    /// Makes the name of `quorum-state` durable. A killed process may have renamed the file without a flush.
+    pub fn flush_folder(&self) -> Result<(), StoreError> {
+        Ok(snapshots::sync(self.files.folder())?)
+    }
+
+    /// Applies all records below `high_watermark`, and makes them readable.
+    pub fn commit(&self, high_watermark: Offset) -> Result<(), StoreError> {
+        let mut progress = self.progress.lock();
+        self.files.log.advance_high_watermark(high_watermark);
+        self.files.each_piece(progress.next, high_watermark, |piece| {
+            batches(piece).try_for_each(|batch| self.apply(&mut progress, &batch))
+        })
+    }
+
+    fn apply(&self, progress: &mut Progress, batch: &Batch<'_>) -> Result<(), StoreError> {
+        let entries = entries::of_batch(batch);
+        let entries = entries.map_err(|error| StoreError::damage("the metadata log is damaged", error))?;
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+            return Ok(());
+        };
+        let (base_offset, last_offset, next) = (first.offset, last.offset, progress.next);
+        if base_offset != next || last_offset - base_offset + 1 != entries.len() as Offset {
+            let at = format_args!("offset {base_offset} where {next} was due");
+            return Err(StoreError::damage("the metadata log has gaps", at));
+        }
+        if let Some(unknown) = entries.iter().find(|entry| !entry.is_understood()) {
+            let at = format_args!("a control record at offset {} is not known", unknown.offset);
+            return Err(StoreError::new("the metadata log cannot be followed", at));
+        }
+        let (epoch, timestamp) = (last.epoch, last.timestamp);
+        let cluster = &mut progress.cluster;
+        let records = cluster.apply(entries)?;
+        let closed = cluster.replay.transaction_start().is_none();
+        if closed {
+            progress.stable = Stable {
+                image: cluster.replay.publish().0,
+                voters: cluster.voters.clone(),
+                written: timestamp,
+            };
+        }
+        let applied = MetadataBatch {
+            base_offset,
+            last_offset,
+            epoch,
+            records,
+        };
+        let image = closed.then(|| progress.stable.image.clone());
+        self.tail.lock().push(Arc::new(applied), image);
+        progress.next = last_offset + 1;
+        progress.unsnapped_bytes += batch.size() as u64;
+        Ok(())
+    }
+
+    /// The committed batches from `from` on, or the whole image if they are no longer in memory. This reads no file.
+    pub fn read(&self, from: Offset) -> MetadataRead {
+        self.tail.lock().read(from)
+    }
+
+    /// A copy of the committed metadata, from which a new controller goes on. It may end in an open transaction.
+    pub fn committed(&self) -> Replay {
+        let mut replay = self.progress.lock().cluster.replay.clone();
+        replay.publish();
+        replay
+    }
+
+    /// The first records of a new cluster, which formatting has left next to the metadata folder.
+    pub fn bootstrap_records(&self) -> Result<Vec<MetadataRecord>, StoreError> {
+        bootstrap_records(self.files.folder())
+    }
+
+    /// The bytes for a follower; `None` if retention has deleted them. Records are copied, because a truncation could
+    /// replace them before they are sent. A snapshot never changes.
+    pub fn bytes(&self, source: Source) -> Result<Option<Records>, StoreError> {
+        match source {
+            Source::Log { from, to, max_bytes } => match self.files.log.read(from, max_bytes, true, to) {
+                Ok(slice) => Ok(Some(Records::Bytes(slice.bytes()?))),
+                Err(ReadError::OutOfRange { .. }) => Ok(None),
+                Err(error) => Err(StoreError::new(
+                    "the metadata log cannot be read",
+                    format_args!("{error:?}"),
+                )),
+            },
+            Source::Snapshot { id, position, length } => {
+                let range = |file| FileRange {
+                    source: Arc::new(file),
+                    position: position.unsigned_abs(),
+                    length,
+                };
+                Ok(self
+                    .files
+                    .open_snapshot(id)?
+                    .map(|file| Records::Files(vec![range(file)])))
+            }
+        }
+    }
+
+    /// A cheap check without file access, so that the caller starts a blocking task only when it is needed.
+    pub fn snapshot_is_due(&self, now: Timestamp) -> bool {
+        self.progress.lock().snapshot_is_due(self.settings(), now)
+    }
+
+    /// Writes a snapshot if the limits are reached.
+    pub fn snapshot_if_due(&self, now: Timestamp) -> Result<Option<StoredSnapshot>, StoreError> {
+        let stable = {
+            let mut progress = self.progress.lock();
+            if !progress.snapshot_is_due(self.settings(), now) {
+                return Ok(None);
+            }
+            progress.unsnapped_bytes = 0;
+            progress.last_snapshot = now;
+            progress.snapped = progress.stable.image.offset + 1;
+            progress.stable.clone()
+        };
+        let head = SnapshotHead {
+            last_contained: stable.written,
+            voters: stable.voters,
+        };
+        let id = self.files.take_snapshot(&stable.image, &head, now)?;
+        Ok(Some(self.files.stored(id)))
+    }
+
+    /// Applies retention to the snapshots and the log. Returns the snapshot at which the log begins now.
+    pub fn clean(&self, now: Timestamp) -> Result<Option<SnapshotId>, StoreError> {
+        self.files.clean(now)?;
+        Ok(self.files.earliest_snapshot())
     }
 
     pub fn close(&self, now: Timestamp) -> Result<(), StoreError> {
         self.files.close(now)
-    }
-
-    pub fn log(&self) -> &Log {
-        &self.files.log
-    }
-
-    pub fn epoch(&self) -> LeaderEpoch {
-        self.epoch
-    }
-
-    pub fn node_id(&self) -> NodeId {
-        self.node_id
-    }
-
-    /// The kraft.version at this offset of the log.
-    pub fn kraft_version(&self, at: Offset) -> i16 {
-        i16::from(self.voters(at).is_some())
-    }
-
-    /// The directory id of this node in the voter set; zero with kraft.version 0.
-    pub(crate) fn voter_directory(&self, at: Offset) -> Uuid {
-        self.voters(at).map_or(Uuid::ZERO, |voters| voters.directory)
-    }
-
-    /// The voters, if their record is at or before this offset. So an upgrade that is not committed yet stays invisible
-    /// to callers that ask with the high watermark.
-    fn voters(&self, at: Offset) -> Option<&Voters> {
-        self.voters.get().filter(|voters| voters.since <= at)
-    }
-
-    pub(crate) fn latest_snapshot(&self) -> Option<SnapshotId> {
-        self.files.latest_snapshot()
-    }
-
-    pub(crate) fn earliest_snapshot(&self) -> Option<SnapshotId> {
-        self.files.earliest_snapshot()
-    }
-
-    pub(crate) fn open_snapshot(&self, id: SnapshotId) -> io::Result<Option<File>> {
-        self.files.open_snapshot(id)
-    }
-
-    /// Writes a snapshot of a committed image.
-    pub(crate) fn take_snapshot(
-        &self,
-        image: &Image,
-        last_contained: Timestamp,
-        now: Timestamp,
-    ) -> Result<(), StoreError> {
-        let voters = self.voters(image.offset).map(|voters| voters.set.clone());
-        let head = SnapshotHead { last_contained, voters };
-        self.files.take_snapshot(image, &head, now)
-    }
-
-    /// Removes old snapshots and log segments according to retention.
-    pub fn clean(&self, now: Timestamp) -> Result<usize, StoreError> {
-        self.files.clean(now)
-    }
-}
-
-/// The entry of this node in a voters record (KIP-853).
-fn this_voter(node_id: NodeId, directory: Uuid, endpoints: &[Endpoint]) -> voters_record::Voter {
-    let endpoint = |endpoint: &Endpoint| voters_record::Endpoint {
-        name: endpoint.listener.clone(),
-        host: endpoint.host.clone(),
-        port: endpoint.port,
-    };
-    voter(node_id, directory, endpoints.iter().map(endpoint).collect())
-}
-
-/// The directory id of the only voter, which must be this node.
-fn check_voters(voters: Option<&VoterSet>, configured: &[NodeId], node_id: NodeId) -> Result<Uuid, StoreError> {
-    let (ids, directory) = match voters {
-        None => (configured.to_vec(), Uuid::ZERO),
-        Some(VoterSet(bytes)) => {
-            let record = VotersRecord::decode(&mut Reader::new(bytes.clone()), 0);
-            let record =
-                record.map_err(|error| StoreError::new("the voters of the metadata log cannot be read", error))?;
-            let ids = record.voters.iter().map(|voter| voter.voter_id).collect();
-            (
-                ids,
-                record
-                    .voters
-                    .first()
-                    .map_or(Uuid::ZERO, |voter| voter.voter_directory_id),
-            )
-        }
-    };
-    if ids == [node_id] {
-        return Ok(directory);
-    }
-    let listed: Vec<String> = ids.iter().map(|id| id.to_string()).collect();
-    Err(StoreError::of(if ids.is_empty() {
-        "the metadata log has no voters: format the folder with --standalone".to_owned()
-    } else {
-        let listed = listed.join(", ");
-        format!(
-            "node {node_id} is not the only voter of the metadata log; its voters are {listed}, and controllers of Ottla do not share one yet"
-        )
-    }))
-}
-
-/// The records in `bootstrap.checkpoint`, which formatting has left next to the metadata folder; none if there is no
-/// such file.
-fn bootstrap_records(folder: &Path) -> Result<Vec<MetadataRecord>, StoreError> {
-    let Some(bytes) = folder.parent().map(snapshots::read_bootstrap).transpose()?.flatten() else {
-        return Ok(Vec::new());
-    };
-    let mut records = Vec::new();
-    let mut wrong = None;
-    let head = read_snapshot(&bytes, |value| match MetadataRecord::decode(value) {
-        Ok(record) => records.push(record),
-        Err(error) => wrong = Some(error),
-    });
-    match (head, wrong) {
-        (Ok(_), None) => Ok(records),
-        (Err(error), _) => Err(StoreError::new("bootstrap.checkpoint cannot be read", error)),
-        (_, Some(error)) => Err(StoreError::new("bootstrap.checkpoint cannot be read", error)),
     }
 }
 

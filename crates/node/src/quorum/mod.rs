@@ -1,32 +1,32 @@
-//! The cluster's metadata log, either led by this node or followed from another one, and requests to its leader.
+//! The cluster's metadata log, which a quorum of controllers keeps, and requests to its leader.
 //!
-//! A decision of the controller is applied and flushed before it becomes visible to anyone.
+//! A decision of the controller becomes visible to anyone only after a majority of the voters has flushed it.
 //!
-//! A controller leads the log: begin with `active_controller`. `deciding` runs its decisions, `metadata_store` writes
-//! them, and `serving` answers the nodes that fetch them.
+//! Every node has a replica of the log: begin with `replica`. It runs the state machine of the quorum, for which
+//! `writing` changes the `metadata_store` and `calling` talks to other controllers. `observer` builds the image that the
+//! node works with from the committed records.
 //!
-//! A node that is only a broker follows the log: `remote_log` fetches it into `observer_store`, and `remote_controller`
-//! sends requests to the controller.
-//!
-//! Both sides implement `metadata_log::MetadataLog`, from which `observer` builds the image that the node works with.
+//! While a node leads, it has the `active_controller`, and `deciding` runs its decisions. Other nodes send their requests
+//! to it through `remote_controller`.
 
 pub mod active_controller;
+mod calling;
 pub(crate) mod controller_channel;
 mod controller_peer;
 mod controller_tasks;
 mod deciding;
 mod drafts;
 pub mod leader;
-mod metadata_files;
+pub mod metadata_files;
 mod metadata_loading;
 pub mod metadata_log;
 pub mod metadata_store;
 pub mod observer;
-mod observer_store;
 pub mod remote_controller;
-pub mod remote_log;
-pub mod serving;
+pub mod replica;
 mod snapshots;
+pub mod store_error;
 mod tail;
 #[cfg(test)]
 pub(crate) mod testing;
+mod writing;

@@ -109,7 +109,8 @@ impl Observer {
             news.borrow_and_update();
             while self.take_in().is_some() {}
             let image = self.replay.publish().0;
-            if image.offset + 1 >= target {
+            // The first leader of a new cluster reports its high watermark before it has written the first records.
+            if image.offset + 1 >= target && image.metadata_version().is_some() {
                 return Some(image);
             }
             news.changed().await.ok()?;

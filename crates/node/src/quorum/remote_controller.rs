@@ -19,7 +19,7 @@ use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId};
+use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::raft::questions::highest_common;
 use ottla_remote::peers::entrance::Entrance;
 use ottla_schema::Message;
@@ -34,6 +34,8 @@ use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
+use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
+use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 use ottla_schema::create_topics_request::CreateTopicsRequest;
 use ottla_schema::create_topics_response::CreateTopicsResponse;
 use ottla_schema::envelope_request::EnvelopeRequest;
@@ -183,10 +185,12 @@ impl RemoteController {
         self.forwarding.call(request).await
     }
 
-    /// Leader and epoch of the quorum, if known.
-    pub fn leader(&self) -> Option<(NodeId, LeaderEpoch)> {
-        let leader = self.life.leader.borrow();
-        leader.as_ref().map(|leader| (leader.id, leader.epoch))
+    /// Registers the controller of this node with the active one.
+    pub async fn register_controller(
+        &self,
+        request: &ControllerRegistrationRequest,
+    ) -> io::Result<ControllerRegistrationResponse> {
+        self.life.call(request).await
     }
 
     /// The versions of an API that both this broker and the controller support. Before the controller's first response,
@@ -257,6 +261,8 @@ impl Lane {
             let mut answering = pin!(timeout(self.patience, asking));
             tokio::select! {
                 answered = &mut answering => answered,
+                // The old leader may hang or be cut off, so its response is not awaited.
+                () = is_replaced(self.leader.clone(), leader.id) => return Err(io::ErrorKind::ConnectionAborted.into()),
                 // Another lane has found its connection dead, so this response is probably lost, too.
                 _ = deaths.changed() => {
                     let answered = timeout(LAST_CHANCE, answering).await;
@@ -277,6 +283,14 @@ impl Lane {
         }
         self.served.store(place.peer.served());
         Ok(answer)
+    }
+}
+
+/// Waits until another node than `id` leads.
+async fn is_replaced(mut leader: watch::Receiver<Option<Leader>>, id: NodeId) {
+    let is_other = |leader: &Option<Leader>| leader.as_ref().is_some_and(|leader| leader.id != id);
+    if leader.wait_for(is_other).await.is_err() {
+        std::future::pending().await
     }
 }
 

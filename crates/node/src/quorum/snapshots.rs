@@ -13,10 +13,11 @@ use ottla_decisions::raft::snapshot::SnapshotId;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::{fs, io};
 
-/// The file with the latest epoch that this node knows, and the leader of that epoch.
+/// The file with the latest epoch that this node knows, its leader, and the vote of this node.
 const QUORUM_STATE: &str = "quorum-state";
 /// The file with the first records of a new cluster. It is in the log dir itself, not in the folder of the metadata
 /// log.
@@ -61,69 +62,19 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
-/// Writes a complete snapshot. It is on the disk when this returns.
+/// Writes a complete snapshot, and makes it read-only. It is on the disk when this returns.
 pub fn write(folder: &Path, id: SnapshotId, bytes: &[u8]) -> io::Result<()> {
-    let mut part = Part::begin(folder, id)?;
-    part.extend(bytes)?;
-    part.finish(folder)
-}
-
-/// A snapshot that is not complete yet. The file has the suffix `.part`.
-pub struct Part {
-    pub id: SnapshotId,
-    file: File,
-    path: PathBuf,
-    length: i64,
-}
-
-impl Part {
-    /// Creates the `.part` file. The remains of an earlier attempt for the same snapshot are overwritten.
-    pub fn begin(folder: &Path, id: SnapshotId) -> io::Result<Part> {
-        let path = folder.join(format!("{}.part", id.file_name()));
-        crash_point::reached();
-        let file = File::create(&path)?;
-        let length = 0;
-        Ok(Part { id, file, path, length })
-    }
-
-    /// The number of bytes so far, which is the position at which the next piece must begin.
-    pub fn length(&self) -> i64 {
-        self.length
-    }
-
-    /// Appends a piece. Nothing is flushed before `finish`.
-    pub fn extend(&mut self, bytes: &[u8]) -> io::Result<()> {
-        crash_point::reached_before_writing(|| (&self.file).write_all(half(bytes)))?;
-        self.file.write_all(bytes)?;
-        self.length += bytes.len() as i64;
-        Ok(())
-    }
-
-    /// Reads back what was written, so that a fetched snapshot can be checked before `finish` makes it count.
-    pub fn read(&self) -> io::Result<Vec<u8>> {
-        read_file(&self.path)
-    }
-
-    /// Completes the snapshot: makes it read-only, flushes it and gives it its final name.
-    pub fn finish(self, folder: &Path) -> io::Result<()> {
-        let mut permissions = self.file.metadata()?.permissions();
-        #[cfg(unix)]
-        std::os::unix::fs::PermissionsExt::set_mode(&mut permissions, 0o400);
-        #[cfg(not(unix))]
-        permissions.set_readonly(true);
-        self.file.set_permissions(permissions)?;
-        crash_point::reached();
-        system::sync_all(&self.file)?;
-        crash_point::reached();
-        fs::rename(&self.path, folder.join(self.id.file_name()))?;
-        sync(folder)
-    }
-
-    /// Gives up the snapshot and deletes its `.part` file.
-    pub fn drop_file(self) -> io::Result<()> {
-        crash_point::reached();
-        fs::remove_file(&self.path)
-    }
+    let part = folder.join(format!("{}.part", id.file_name()));
+    crash_point::reached();
+    let mut file = File::create(&part)?;
+    crash_point::reached_before_writing(|| (&file).write_all(half(bytes)))?;
+    file.write_all(bytes)?;
+    file.set_permissions(fs::Permissions::from_mode(0o400))?;
+    crash_point::reached();
+    system::sync_all(&file)?;
+    crash_point::reached();
+    fs::rename(&part, folder.join(id.file_name()))?;
+    sync(folder)
 }
 
 /// Deletes everything that can be fetched from the quorum leader again. `quorum-state` stays, because it holds this
@@ -173,7 +124,7 @@ pub fn write_quorum_state(folder: &Path, state: &QuorumState) -> io::Result<()> 
 }
 
 /// Flushes the folder, so that new names survive a crash. Only Unix allows opening a folder.
-fn sync(folder: &Path) -> io::Result<()> {
+pub fn sync(folder: &Path) -> io::Result<()> {
     crash_point::reached();
     if cfg!(unix) {
         system::sync_all(&File::open(folder)?)

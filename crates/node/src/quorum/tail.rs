@@ -7,43 +7,36 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Number of records that are kept. Records of an open metadata transaction are kept in addition.
-pub const RECORDS: usize = 1_000;
+const RECORDS: usize = 1_000;
 
-/// The latest batches and a matching image. Nothing can be read before the first image is set.
-#[derive(Default)]
+/// The latest batches and a matching image.
 pub struct Tail {
     batches: VecDeque<Arc<MetadataBatch>>,
     /// Number of records in `batches`.
     records: usize,
     /// The image after a batch that leaves no metadata transaction open, so that a follower that starts with it misses
     /// no record.
-    image: Option<Arc<Image>>,
+    image: Arc<Image>,
 }
 
 impl Tail {
+    /// Readers start with this image.
     pub fn beginning_with(image: Arc<Image>) -> Tail {
-        let mut tail = Tail::default();
-        tail.begin_with(image);
-        tail
-    }
-
-    pub fn has_image(&self) -> bool {
-        self.image.is_some()
-    }
-
-    /// Drops all batches. Readers start with this image.
-    pub fn begin_with(&mut self, image: Arc<Image>) {
-        self.batches.clear();
-        self.records = 0;
-        self.image = Some(image);
+        Tail {
+            batches: VecDeque::new(),
+            records: 0,
+            image,
+        }
     }
 
     /// Adds a batch, with the resulting image unless a transaction is open.
     pub fn push(&mut self, batch: Arc<MetadataBatch>, image: Option<Arc<Image>>) {
         self.records += batch.records.len();
         self.batches.push_back(batch);
-        self.image = image.or_else(|| self.image.take());
-        let covered = self.image.as_ref().map_or(-1, |image| image.offset);
+        if let Some(image) = image {
+            self.image = image;
+        }
+        let covered = self.image.offset;
         // The latest batch always stays, no matter how large it is, because readers need it next.
         while self.records > RECORDS && self.batches.len() > 1 {
             let Some(oldest) = self.batches.front().filter(|oldest| oldest.last_offset <= covered) else {
@@ -57,15 +50,12 @@ impl Tail {
     /// The batches from the one that contains `from` on. If that one has been dropped, the reader gets the image
     /// instead, and continues after it with its next read.
     pub fn read(&self, from: Offset) -> MetadataRead {
-        let Some(image) = &self.image else {
-            return MetadataRead::Batches(Vec::new());
-        };
         match self.batches.front() {
             Some(oldest) if oldest.base_offset <= from => {
                 let first = self.batches.partition_point(|batch| batch.last_offset < from);
                 MetadataRead::Batches(self.batches.iter().skip(first).cloned().collect())
             }
-            _ if from <= image.offset => MetadataRead::Snapshot(image.clone()),
+            _ if from <= self.image.offset => MetadataRead::Snapshot(self.image.clone()),
             _ => MetadataRead::Batches(Vec::new()),
         }
     }
@@ -89,7 +79,6 @@ mod tests {
             base_offset,
             last_offset: base_offset + count as Offset - 1,
             epoch: 1,
-            timestamp: 0,
             records,
         })
     }
@@ -104,9 +93,7 @@ mod tests {
 
     #[test]
     fn metadata_readers_get_either_all_missing_batches_or_the_whole_image() {
-        let mut tail = Tail::default();
-        assert_eq!(read(&tail, 0), Ok(vec![]), "before anything is known to be committed");
-        tail.begin_with(image(9));
+        let mut tail = Tail::beginning_with(image(9));
         assert_eq!((read(&tail, 0), read(&tail, 10)), (Err(9), Ok(vec![])));
         tail.push(batch(10, 2), Some(image(11)));
         tail.push(batch(12, 1), Some(image(12)));
@@ -124,8 +111,7 @@ mod tests {
 
     #[test]
     fn batches_of_an_open_metadata_transaction_are_kept_until_it_ends() {
-        let mut tail = Tail::default();
-        tail.begin_with(image(-1));
+        let mut tail = Tail::beginning_with(image(-1));
         tail.push(batch(0, 10), Some(image(9)));
         for base in (10..5_010).step_by(100) {
             tail.push(batch(base, 100), None);

@@ -1,9 +1,11 @@
 //! A quorum in its own folder, with a clock that stands still.
 
-use crate::quorum::active_controller::{Identity, Quorum};
-use crate::quorum::metadata_store::{MetadataStore, Opened, StoreError, StoreSettings, TOPIC};
+use crate::quorum::metadata_files::StoreSettings;
+use crate::quorum::metadata_store::{MetadataStore, Opened, TOPIC};
 use crate::quorum::observer::ImageListener;
+use crate::quorum::replica::{Identity, Quorum, QuorumHandle};
 use crate::quorum::snapshots;
+use crate::quorum::store_error::StoreError;
 use ottla_base::clock::ManualClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
@@ -86,21 +88,39 @@ impl Folder {
         self.0.join(&format!("{TOPIC}-0"))
     }
 
-    pub fn open(&self) -> Result<Opened, StoreError> {
-        self.open_by(&config(&[]))
+    pub fn place(&self) -> LogLocation {
+        LogLocation::alone(self.metadata(), TOPIC, 0, Uuid::ONE)
     }
 
-    fn open_by(&self, config: &BrokerConfig) -> Result<Opened, StoreError> {
-        let place = LogLocation::alone(self.metadata(), TOPIC, 0, Uuid::ONE);
-        MetadataStore::open(place, StoreSettings::new(config), 1, 1_000)
+    pub fn open(&self, given: &[(&str, &str)]) -> Result<Opened, StoreError> {
+        MetadataStore::open(self.place(), StoreSettings::new(&config(given)), 1_000)
     }
 
-    /// Must be called within a tokio runtime.
-    pub fn start(&self, given: &[(&str, &str)]) -> Quorum {
+    /// The metadata after all records of the log.
+    pub fn image(&self) -> Image {
+        let store = self.open(&[]).unwrap().store;
+        store.commit(store.end_offset()).unwrap();
+        store.committed().image().clone()
+    }
+
+    /// Starts the only voter, and waits until its first records are committed.
+    pub async fn start(&self, given: &[(&str, &str)]) -> Quorum {
+        self.start_as(identity(), given).await
+    }
+
+    pub async fn start_as(&self, identity: Identity, given: &[(&str, &str)]) -> Quorum {
         let clock = Arc::new(ManualClock::at(1_000));
-        let config = config(given);
-        Quorum::start(self.open_by(&config).unwrap(), identity(), &config, clock).unwrap()
+        let quorum = Quorum::start(self.open(given).unwrap(), identity, &config(given), clock);
+        let handle = quorum.handle();
+        handle.leader().wait_for(Option::is_some).await.unwrap();
+        handle.submit(|_, _| Outcome::reply(())).await.unwrap();
+        quorum
     }
+}
+
+/// The cluster metadata up to the high watermark.
+pub fn committed_image(handle: &QuorumHandle) -> Arc<Image> {
+    Arc::new(handle.0.store.committed().image().clone())
 }
 
 pub fn config(given: &[(&str, &str)]) -> BrokerConfig {

@@ -1,18 +1,22 @@
 //! Passes requests to the active controller, in this process or in another one.
 //!
 //! The handlers of administrative requests implement `Controlled` and call `ControllerAccess::control`. If the
-//! controller is in this process, the request is authorized and decided here. Otherwise it is forwarded, and the same
-//! handler runs again on the controller's node.
+//! active controller is in this process, the request is authorized and decided here. Otherwise a broker forwards it, and
+//! the same handler runs again on the controller's node. A controller's listener answers NOT_CONTROLLER instead.
 
-use crate::quorum::active_controller::{QuorumHandle, Stopped, Undecided};
-use crate::quorum::controller_channel::ControllerChannel;
-use crate::quorum::remote_controller::{Asker, NotForwarded, RemoteController};
+use crate::quorum::active_controller::{Stopped, Undecided};
+use crate::quorum::controller_channel::{ActiveChannel, ControllerChannel, LocalChannel};
+use crate::quorum::remote_controller::{Asker, FORWARDING_PATIENCE, NotForwarded, RemoteController};
+use crate::quorum::replica::QuorumHandle;
 use crate::services::Metadata;
 use crate::session::context::Context;
 use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{AllRights, Caller, Controller, Moment, Outcome};
+use ottla_decisions::raft::replica;
+use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
+use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_schema::{Message, Request};
 use std::sync::Arc;
@@ -26,18 +30,12 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 /// long for a missing controller.
 const CREATION_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Where the active controller is.
-pub enum ControllerAt {
-    /// In this process, so requests are submitted to it directly.
-    Here(QuorumHandle),
-    /// In another process, so requests are forwarded in an Envelope (KIP-590).
-    Elsewhere(Arc<RemoteController>),
-}
-
 /// The ways from this node to the active controller.
 pub struct ControllerAccess {
-    /// Takes the requests of clients.
-    pub at: ControllerAt,
+    /// This node's replica of the metadata log, with the controller while this node leads.
+    pub quorum: QuorumHandle,
+    /// Forwards the requests of clients in an Envelope (KIP-590) while another node leads.
+    pub remote: Arc<RemoteController>,
     /// Takes the requests of this broker itself.
     pub channel: Arc<dyn ControllerChannel>,
     metadata: Arc<Metadata>,
@@ -45,8 +43,27 @@ pub struct ControllerAccess {
 
 impl ControllerAccess {
     /// `metadata` shows when this node has applied a change of the controller.
-    pub fn new(at: ControllerAt, channel: Arc<dyn ControllerChannel>, metadata: Arc<Metadata>) -> ControllerAccess {
-        ControllerAccess { at, channel, metadata }
+    pub fn new(quorum: QuorumHandle, metadata: Arc<Metadata>) -> ControllerAccess {
+        let remote = Arc::new(RemoteController::new(
+            &metadata.config(),
+            quorum.leader(),
+            FORWARDING_PATIENCE,
+        ));
+        let channel = Arc::new(ActiveChannel {
+            local: LocalChannel::new(quorum.clone()),
+            remote: remote.clone(),
+        });
+        ControllerAccess {
+            quorum,
+            remote,
+            channel,
+            metadata,
+        }
+    }
+
+    /// Whether a request of this client goes to another node.
+    pub fn forwards(&self, cx: &Context) -> bool {
+        !cx.peer.controller && !self.quorum.is_active()
     }
 
     /// Lets the active controller handle a request. If it runs in this process, the response waits until this broker
@@ -55,24 +72,39 @@ impl ControllerAccess {
         self.control_as(cx, cx.prefix.version, request).await
     }
 
-    /// Handles the request if this node is the controller and the client is authorized for `needs`. Otherwise the
-    /// request is forwarded to the controller.
-    pub async fn ask_quorum<A: Message>(
+    /// Lets the leader of the quorum answer a request about the quorum itself, if the client is authorized for `needs`.
+    pub async fn ask_quorum<Q: Request + Into<replica::Request>>(
         &self,
         cx: &Context,
-        request: &dyn AnyRequest,
+        request: Q,
         needs: Operation,
-        refuse: impl Fn(ErrorCode) -> A,
-        answer: impl FnOnce(&QuorumHandle) -> A,
-    ) -> Result<A, Stopped> {
-        match &self.at {
-            ControllerAt::Here(quorum) => Ok(if cx.allows(needs, Resource::Cluster) {
-                answer(quorum)
-            } else {
-                refuse(ErrorCode::ClusterAuthorizationFailed)
-            }),
-            ControllerAt::Elsewhere(remote) => pass_on(cx, remote, cx.prefix.version, request, refuse).await,
+        refuse: impl FnOnce(ErrorCode) -> Q::Answer,
+    ) -> Result<Q::Answer, Stopped>
+    where
+        Q::Answer: TryFrom<replica::Response>,
+    {
+        if self.forwards(cx) {
+            pass_on(cx, &self.remote, cx.prefix.version, &request, refuse).await
+        } else if cx.allows(needs, Resource::Cluster) {
+            self.quorum.ask(&cx.peer.listener, request).await
+        } else {
+            Ok(refuse(ErrorCode::ClusterAuthorizationFailed))
         }
+    }
+
+    /// Lets the controller in this process register a controller.
+    pub async fn register_here(
+        &self,
+        request: ControllerRegistrationRequest,
+    ) -> Result<ControllerRegistrationResponse, Stopped> {
+        let register =
+            move |controller: &Controller, _: &mut Moment<'_>| controller.register_controller(&request).map(Ok);
+        let registered = self.quorum.judge(register).await?;
+        Ok(registered.unwrap_or_else(|refusal| ControllerRegistrationResponse {
+            error_code: refusal.code.code(),
+            error_message: refusal.message,
+            ..ControllerRegistrationResponse::default()
+        }))
     }
 
     /// Asks the controller to create topics automatically. The caller sees in the metadata whether that worked.
@@ -93,29 +125,23 @@ impl ControllerAccess {
             ..CreateTopicsRequest::default()
         };
         let creating = async {
-            match &self.at {
-                ControllerAt::Here(_) => {
-                    let own = Context {
-                        access: None,
-                        ..cx.clone()
-                    };
-                    self.control_as(&own, CREATE_TOPICS_VERSION, request).await.is_ok()
-                }
-                ControllerAt::Elsewhere(remote) => remote.create_topics(&request).await.is_ok(),
+            if self.forwards(cx) {
+                return self.remote.create_topics(&request).await.is_ok();
             }
+            let own = Context {
+                access: None,
+                ..cx.clone()
+            };
+            self.control_as(&own, CREATE_TOPICS_VERSION, request).await.is_ok()
         };
         let _ = timeout(CREATION_PATIENCE, creating).await;
     }
 
     /// Like `control`, but with the given version, for requests that this broker makes on behalf of a client.
     async fn control_as<R: Controlled>(&self, cx: &Context, version: i16, request: R) -> Result<R::Answer, Stopped> {
-        let quorum = match &self.at {
-            ControllerAt::Here(quorum) => quorum,
-            ControllerAt::Elsewhere(remote) => {
-                let refuse = |error| request.refuse(error);
-                return pass_on(cx, remote, version, &request, refuse).await;
-            }
-        };
+        if self.forwards(cx) {
+            return pass_on(cx, &self.remote, version, &request, |error| request.refuse(error)).await;
+        }
         if R::NEEDS.is_some_and(|operation| !cx.allows(operation, Resource::Cluster)) {
             return Ok(request.refuse(ErrorCode::ClusterAuthorizationFailed));
         }
@@ -140,7 +166,7 @@ impl ControllerAccess {
             };
             asked.decide(controller, moment, &caller)
         };
-        match quorum.submit(decide).await {
+        match self.quorum.submit(decide).await {
             Ok(done) => {
                 self.metadata.published.wait_for(done.offset).await;
                 let mut answer = done.reply;
@@ -150,7 +176,13 @@ impl ControllerAccess {
                 Ok(answer)
             }
             Err(Undecided::Refused) => Ok(request.refuse(ErrorCode::UnknownServerError)),
-            Err(Undecided::Stopped) => Err(Stopped),
+            // This node has just lost the lead.
+            Err(Undecided::NotController) if !cx.peer.controller => {
+                pass_on(cx, &self.remote, version, &*request, |error| request.refuse(error)).await
+            }
+            Err(Undecided::NotController) if !cx.peer.forwarded => Ok(request.refuse(ErrorCode::NotController)),
+            // The handler of Envelope tells the broker to ask the next leader.
+            Err(Undecided::NotController | Undecided::Stopped) => Err(Stopped),
         }
     }
 }

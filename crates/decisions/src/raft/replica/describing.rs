@@ -1,6 +1,5 @@
 //! DescribeQuorum: the leader reports how far the voters and observers have replicated the log.
 
-use crate::raft::follow::LocalLog;
 use crate::raft::observers::{Progress, ReplicaKey};
 use crate::raft::replica::Replica;
 use crate::raft::replica::messages::{Response, convert_endpoints, metadata_topic, only_partition};
@@ -8,7 +7,7 @@ use crate::raft::replica::roles::Role;
 use crate::raft::replica::terms::Now;
 use crate::raft::replica::voters::key_of;
 use ottla_base::clock::Uptime;
-use ottla_base::types::ErrorCode;
+use ottla_base::types::{ErrorCode, Offset};
 use ottla_schema::describe_quorum_request::{self, DescribeQuorumRequest};
 use ottla_schema::describe_quorum_response::{
     DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -22,6 +21,16 @@ impl Replica {
                 .unwrap_or_else(|| refused(request, ErrorCode::NotLeaderOrFollower)),
             None => refused(request, ErrorCode::UnknownTopicOrPartition),
         })
+    }
+
+    /// Whether this node leads, and an observer that is alive has not fetched up to `end` yet.
+    pub fn has_observer_behind(&mut self, end: Offset) -> bool {
+        let (now, patience) = (self.now(), self.settings.check_quorum_ms());
+        let Role::Leader(leading) = &mut self.role else {
+            return false;
+        };
+        let mut observers = leading.observers.list(now).into_iter();
+        observers.any(|(_, progress)| now - progress.last_fetch < patience && progress.end_offset < end)
     }
 
     /// `None` if this node does not lead.

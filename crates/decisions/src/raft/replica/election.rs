@@ -3,7 +3,6 @@
 //! A pre-vote (KIP-996) asks whether a vote would be granted, and changes nothing. So a voter that was cut off cannot
 //! end the epoch of a leader that the others still reach.
 
-use crate::raft::follow::LocalLog;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::Replica;
 use crate::raft::replica::calls::Lane;
@@ -194,7 +193,7 @@ impl Replica {
         is_up_to_date
     }
 
-    fn has_live_leader(&self) -> bool {
+    pub(super) fn has_live_leader(&self) -> bool {
         match &self.role {
             Role::Leader(_) => true,
             // The time matters for a new voter that still takes itself for an observer, and so stays a follower.

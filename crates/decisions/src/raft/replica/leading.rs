@@ -2,7 +2,6 @@
 
 use crate::raft::entries::data_batch;
 use crate::raft::epoch::{self, Elected};
-use crate::raft::follow::LocalLog;
 use crate::raft::observers::{Observers, Progress, ReplicaKey};
 use crate::raft::replica::announcing::Resigning;
 use crate::raft::replica::calls::Lane;

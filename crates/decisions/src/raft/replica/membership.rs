@@ -4,7 +4,6 @@
 //! so that any two majorities of them share a voter. The checks have Kafka's order and error messages.
 
 use crate::raft::epoch::{self, VoterSet};
-use crate::raft::follow::LocalLog;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::Replica;
 use crate::raft::replica::calls::Lane;

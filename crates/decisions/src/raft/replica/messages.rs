@@ -57,6 +57,23 @@ macro_rules! apis {
             }
         }
 
+        $(impl From<$request> for Request {
+            fn from(request: $request) -> Request {
+                Request::$api(request)
+            }
+        })*
+
+        $(impl TryFrom<Response> for $response {
+            type Error = ();
+
+            fn try_from(response: Response) -> Result<$response, ()> {
+                match response {
+                    Response::$api(response) => Ok(response),
+                    _ => Err(()),
+                }
+            }
+        })*
+
         impl Response {
             /// The error that concerns the whole request.
             pub fn error(&self) -> ErrorCode {
@@ -100,10 +117,9 @@ impl Request {
         }
     }
 
-    /// Whether the request copies the log. It needs a connection of its own, because a server answers the requests of
-    /// one connection in order, and a fetch waits for records.
-    pub fn is_fetch(&self) -> bool {
-        matches!(self, Request::Fetch(_) | Request::FetchSnapshot(_))
+    /// Whether a leader may append a voter set in the step that handles this request.
+    pub fn may_change_voters(&self) -> bool {
+        matches!(self, Request::RemoveRaftVoter(_) | Request::UpdateRaftVoter(_))
     }
 }
 

@@ -50,12 +50,14 @@
 //! - A removed voter can be elected until it knows that its removal is committed.
 //! - A new voter must have been caught up within the last seconds, not at any time.
 //! - Two leaders in one epoch cause a warning, and the message is refused. Kafka ends its process.
+//! - The only voter ignores higher epochs while it leads.
 //! - A candidate that restarts does not continue its election.
 
 mod announcing;
 mod calls;
 mod describing;
 mod election;
+mod fetched;
 mod following;
 mod joining;
 mod leading;
@@ -70,17 +72,15 @@ mod terms;
 mod updating;
 mod voters;
 
-pub use crate::raft::fetched::Fault;
-pub use crate::raft::follow::{Fatal, KnownLeader, LogEnd};
+pub use fetched::Fault;
 pub use messages::{Request, Response, Source, Unfilled};
 pub use outline::{LogOutline, StoredSnapshot};
 pub use terms::{
-    Action, CallId, ChangeRefused, Event, Failure, Leadership, NotLeader, Now, RoleName, Settings, Status, Ticket,
-    Write,
+    Action, CallId, ChangeRefused, Event, Failure, Fatal, KnownLeader, Leadership, LogEnd, NotLeader, Now, RoleName,
+    Settings, Status, Ticket, Write,
 };
 pub use voters::Voters;
 
-use crate::raft::follow::LocalLog;
 use crate::raft::quorum_state::QuorumState;
 use calls::{Call, Calls, Lane};
 use ottla_base::clock::Uptime;
@@ -218,6 +218,7 @@ impl Replica {
             role: self.role_name(),
             epoch: self.election.epoch,
             leader: self.election.leader,
+            has_live_leader: self.has_live_leader(),
             voted: self.election.voted,
             log_end: self.log.end(),
             committed: self.committed,
@@ -351,6 +352,11 @@ impl Replica {
 
     fn id(&self) -> NodeId {
         self.settings.asker.node_id
+    }
+
+    /// Whether this node is a voter, and there is no other one.
+    pub fn is_only_voter(&self) -> bool {
+        self.is_voter() && self.voters().iter().len() == 1
     }
 
     fn is_voter(&self) -> bool {

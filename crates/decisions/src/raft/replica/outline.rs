@@ -4,9 +4,9 @@
 
 use crate::raft::entries::of_batch;
 use crate::raft::epoch::VoterSet;
-use crate::raft::fetched::{Fault, judge};
-use crate::raft::follow::{LocalLog, LogEnd};
 use crate::raft::observers::ReplicaKey;
+use crate::raft::replica::LogEnd;
+use crate::raft::replica::fetched::{Fault, judge};
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::Voters;
 use crate::raft::snapshot::SnapshotId;
@@ -139,7 +139,7 @@ impl LogOutline {
     }
 
     /// The voter set at the end of the log. It counts as soon as it is appended. `None` with kraft.version 0.
-    pub(super) fn voters(&self) -> Option<&Voters> {
+    pub fn voters(&self) -> Option<&Voters> {
         self.voter_sets.last().map(|(_, voters)| voters)
     }
 
@@ -152,14 +152,13 @@ impl LogOutline {
     pub(super) fn may_be_voter(&self, replica: ReplicaKey) -> bool {
         self.voter_sets.iter().any(|(_, voters)| voters.contains(replica))
     }
-}
 
-impl LocalLog for LogOutline {
-    fn end(&self) -> LogEnd {
+    pub fn end(&self) -> LogEnd {
         self.epoch_ends.last().copied().unwrap_or(self.start)
     }
 
-    fn end_of_epoch(&self, epoch: LeaderEpoch) -> LogEnd {
+    /// The end of this epoch, or of the highest lower one that the log has.
+    pub(super) fn end_of_epoch(&self, epoch: LeaderEpoch) -> LogEnd {
         let found = self.epoch_ends.iter().rev().find(|end| end.epoch <= epoch);
         found.copied().unwrap_or(self.start)
     }

@@ -1,8 +1,8 @@
 //! The roles of a replica, the epoch and vote that it stores, and how it learns of a new epoch or leader.
 
-use crate::raft::follow::KnownLeader;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::quorum_state::QuorumState;
+use crate::raft::replica::KnownLeader;
 use crate::raft::replica::announcing::Resigning;
 use crate::raft::replica::election::Ballot;
 use crate::raft::replica::following::Following;
@@ -72,7 +72,7 @@ impl Replica {
         } else {
             self.follow_or_wait();
         }
-        if self.is_voter() && self.voters().iter().len() == 1 {
+        if self.is_only_voter() {
             // The only voter has no other node to wait for.
             self.become_prospective();
         }
@@ -170,7 +170,9 @@ impl Replica {
     pub(super) fn learn(&mut self, hint: LeaderHint) -> bool {
         let known = self.election;
         let named = (hint.leader_id >= 0).then_some(hint.leader_id);
-        if hint.epoch < known.epoch {
+        // No later epoch can have a leader without the vote of the only voter. So a faulty message cannot stop it.
+        let leads_alone = matches!(self.role, Role::Leader(_)) && self.is_only_voter();
+        if hint.epoch < known.epoch || (hint.epoch > known.epoch && leads_alone) {
             return false;
         }
         if let (true, Some(known), Some(named)) = (hint.epoch == known.epoch, known.leader, named)

@@ -1,7 +1,7 @@
 //! Fetch and FetchSnapshot on the leader: records, the point where a follower's log diverges, and snapshots.
 
-use crate::raft::follow::{LocalLog, LogEnd};
 use crate::raft::questions::TOPIC;
+use crate::raft::replica::LogEnd;
 use crate::raft::replica::Replica;
 use crate::raft::replica::messages::{Response, Source, Unfilled};
 use crate::raft::replica::roles::Role;
@@ -262,14 +262,14 @@ impl Replica {
     }
 }
 
-/// The only partition of a request, if it is that of the metadata log. Versions before 13 name the topic.
+/// The only partition of a request, if it is that of the metadata log. Versions that name the topic instead of giving
+/// its id are refused, as in Kafka.
 fn fetched_partition(request: &FetchRequest) -> Option<&FetchPartition> {
     let [topic] = &request.topics[..] else { return None };
     let [partition] = &topic.partitions[..] else {
         return None;
     };
-    let is_metadata = topic.topic_id == Uuid::ONE || (topic.topic_id == Uuid::ZERO && topic.topic == TOPIC);
-    (is_metadata && partition.partition == 0).then_some(partition)
+    (topic.topic_id == Uuid::ONE && partition.partition == 0).then_some(partition)
 }
 
 fn limited(max_bytes: i32) -> u32 {

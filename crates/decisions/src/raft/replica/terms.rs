@@ -1,6 +1,5 @@
 //! Types that connect the replica's state machine with the code that does its network and file access.
 
-use crate::raft::follow::{KnownLeader, LogEnd};
 use crate::raft::observers::ReplicaKey;
 use crate::raft::questions::Asker;
 use crate::raft::quorum_state::QuorumState;
@@ -13,6 +12,7 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::voters::Address;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_schema::voters_record::Endpoint;
+use std::fmt;
 
 /// Settings that do not change while a node runs. The names of the times are those of `controller.quorum.*`.
 #[derive(Clone, Debug)]
@@ -99,6 +99,18 @@ pub enum Event {
     Shutdown { timeout_ms: i64 },
 }
 
+impl Event {
+    /// Whether a leader may append a voter set in the step that handles this event.
+    pub fn may_change_voters(&self) -> bool {
+        match self {
+            Event::Request { request, .. } => request.may_change_voters(),
+            // The last step of AddRaftVoter.
+            Event::Response(_, response) => matches!(response, Ok(Response::ApiVersions(_))),
+            _ => false,
+        }
+    }
+}
+
 /// Why a request has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -178,6 +190,8 @@ pub struct Status {
     pub role: RoleName,
     pub epoch: LeaderEpoch,
     pub leader: Option<NodeId>,
+    /// Whether this node leads, or its leader has answered within the fetch timeout.
+    pub has_live_leader: bool,
     pub voted: Option<ReplicaKey>,
     pub log_end: LogEnd,
     /// All records below this offset are committed.
@@ -211,3 +225,42 @@ impl From<ErrorCode> for ChangeRefused {
         ChangeRefused { code, message: None }
     }
 }
+
+/// End offset of a log, and the epoch of its last batch; 0 if the log is empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    pub offset: Offset,
+    pub epoch: LeaderEpoch,
+}
+
+/// The current leader, as far as this node knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownLeader {
+    pub id: NodeId,
+    /// `None` if only the leader's id is known so far.
+    pub address: Option<Address>,
+}
+
+/// The leader demands something that would remove committed records. The node must stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fatal {
+    /// The leader's log diverges from the local one below the committed offset.
+    Truncation { to: Offset, committed: Offset },
+    /// The leader offers a snapshot that ends below the committed offset.
+    Snapshot { end: Offset, committed: Offset },
+}
+
+impl fmt::Display for Fatal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (what, to, committed) = match self {
+            Fatal::Truncation { to, committed } => ("the log cut at", to, committed),
+            Fatal::Snapshot { end, committed } => ("a snapshot taken in that ends at", end, committed),
+        };
+        write!(
+            f,
+            "the controller wants {what} offset {to}, yet everything below offset {committed} was committed"
+        )
+    }
+}
+
+impl std::error::Error for Fatal {}

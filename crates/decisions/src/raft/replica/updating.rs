@@ -5,14 +5,13 @@
 
 use crate::raft::entries::LATEST_KRAFT_VERSION;
 use crate::raft::epoch::{self, VoterSet};
-use crate::raft::follow::LocalLog;
 use crate::raft::replica::Replica;
 use crate::raft::replica::membership::{FEATURE, supports};
 use crate::raft::replica::messages::{Response, convert_endpoints};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::terms::{Action, ChangeRefused, Now};
 use crate::raft::replica::voters::{Voters, key_of};
-use ottla_base::types::{ErrorCode, LeaderEpoch};
+use ottla_base::types::{ErrorCode, LeaderEpoch, Uuid};
 use ottla_schema::update_raft_voter_request::UpdateRaftVoterRequest;
 use ottla_schema::update_raft_voter_response::{CurrentLeader, UpdateRaftVoterResponse};
 use ottla_schema::voters_record::{Endpoint, KRaftVersionFeature, Voter};
@@ -94,6 +93,9 @@ impl Replica {
             return Err(invalid("the new version is a downgrade".to_owned()));
         } else if level > LATEST_KRAFT_VERSION {
             return Err(invalid("this controller does not support it".to_owned()));
+        }
+        if self.settings.asker.directory == Uuid::ZERO {
+            return Err(invalid("the directory of the metadata log has no id".to_owned()));
         }
         let mut voters = vec![self.own_entry()];
         for (id, follower) in &leading.followers {

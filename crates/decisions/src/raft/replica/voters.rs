@@ -1,8 +1,8 @@
 //! A set of voters, and what a majority of it is.
 
 use crate::raft::epoch::VoterSet;
-use crate::raft::fetched;
 use crate::raft::observers::ReplicaKey;
+use crate::raft::replica::fetched;
 use crate::raft::replica::rules::{Rule, holds};
 use ottla_base::config::voters::Address;
 use ottla_base::types::{NodeId, Uuid};

@@ -1,8 +1,8 @@
 use super::*;
-use crate::quorum::active_controller::Quorum;
 use crate::quorum::controller_channel::{LocalChannel, ResponseFuture, Unreachable};
 use crate::quorum::observer::Observer;
-use crate::quorum::testing::{Folder, Heard, registration};
+use crate::quorum::replica::Quorum;
+use crate::quorum::testing::{Folder, Heard, committed_image, registration};
 use ottla_decisions::controller::{Caller, Controller, Moment};
 use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -64,8 +64,8 @@ struct Node {
 }
 
 impl Node {
-    fn start(folder: &Folder) -> Node {
-        let quorum = folder.start(&[]);
+    async fn start(folder: &Folder) -> Node {
+        let quorum = folder.start(&[]).await;
         let (published, heard) = (Arc::new(Published::default()), Arc::new(Heard::default()));
         let observer = Observer::new(Arc::new(quorum.handle()));
         let (listener, publishing) = (heard.clone(), published.clone());
@@ -95,7 +95,7 @@ impl Node {
 #[tokio::test]
 async fn a_topic_is_available_again_after_a_broker_restart() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let broker = node.register(1, -1).await;
     assert!(broker.ready().await);
     let topic = CreatableTopic {
@@ -131,7 +131,7 @@ async fn a_topic_is_available_again_after_a_broker_restart() {
     broker.shut_down(Duration::from_secs(10)).await;
     node.stop().await;
 
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let broker = node.register(2, epoch).await;
     assert!(broker.ready().await);
     let back = node.published.wait_until(|image| {
@@ -148,11 +148,11 @@ async fn a_topic_is_available_again_after_a_broker_restart() {
 #[tokio::test]
 async fn a_broker_that_stops_its_heartbeats_stays_active_until_its_session_ends() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let broker = node.register(1, -1).await;
     assert!(broker.ready().await);
     broker.fall_silent().await;
-    let image = node.quorum.handle().committed_image();
+    let image = committed_image(&node.quorum.handle());
     assert!(image.broker(1).unwrap().is_active());
     node.stop().await;
 }
@@ -160,10 +160,10 @@ async fn a_broker_that_stops_its_heartbeats_stays_active_until_its_session_ends(
 #[tokio::test]
 async fn a_killed_broker_can_register_again_at_once() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     assert!(node.register(1, -1).await.ready().await);
     drop(node);
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     assert!(
         node.register(2, -1).await.ready().await,
         "the session of the dead incarnation does not count"
@@ -174,7 +174,7 @@ async fn a_killed_broker_can_register_again_at_once() {
 #[tokio::test]
 async fn a_broker_recovers_if_the_response_to_its_second_registration_is_lost() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let channel = Arc::new(LocalChannel::new(node.quorum.handle()));
     let timing = Timing {
         heartbeat_interval: Duration::from_millis(500),
@@ -207,7 +207,7 @@ async fn a_broker_recovers_if_the_response_to_its_second_registration_is_lost() 
 #[tokio::test]
 async fn registration_with_a_wrong_cluster_id_fails_after_the_timeout() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let channel = Arc::new(LocalChannel::new(node.quorum.handle()));
     let request = BrokerRegistrationRequest {
         cluster_id: "other".into(),
@@ -225,7 +225,7 @@ async fn registration_with_a_wrong_cluster_id_fails_after_the_timeout() {
 #[tokio::test]
 async fn a_broker_that_lacks_a_finalized_feature_does_not_retry_registration() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let channel = Arc::new(LocalChannel::new(node.quorum.handle()));
     let mut request = registration(1, -1);
     request
@@ -242,7 +242,7 @@ async fn a_broker_that_lacks_a_finalized_feature_does_not_retry_registration() {
 #[tokio::test]
 async fn heartbeats_stay_frequent_while_no_controller_answers() {
     let folder = Folder::formatted();
-    let node = Node::start(&folder);
+    let node = Node::start(&folder).await;
     let channel = Arc::new(Deaf {
         inner: LocalChannel::new(node.quorum.handle()),
         heartbeats: watch::Sender::new(0),

@@ -1,13 +1,13 @@
 use super::*;
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
-use crate::quorum::testing::{DIRECTORY, Folder, change, change_record, config, identity};
-use ottla_base::clock::ManualClock;
+use crate::quorum::testing::{DIRECTORY, Folder, change, change_record, committed_image, identity};
 use ottla_base::record::control::ControlType;
 use ottla_base::system;
+use ottla_base::types::Uuid;
 use ottla_decisions::controller::{Caller, MAX_RECORDS_PER_COMMAND};
 use ottla_decisions::metadata::feature;
 use ottla_decisions::raft::entries::{Entry, each_batch};
-use ottla_decisions::raft::snapshot::{SnapshotId, read_snapshot};
+use ottla_decisions::raft::snapshot::read_snapshot;
 use ottla_schema::Message;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_schema::no_op_record::NoOpRecord;
@@ -23,10 +23,10 @@ fn sign_of_life(_: &Controller, _: &mut Moment<'_>) -> Outcome<()> {
 #[tokio::test]
 async fn a_new_cluster_starts_with_the_same_metadata_records_as_in_kafka() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[]);
+    let quorum = folder.start(&[]).await;
     // The first batch has LEADER_CHANGE, KRAFT_VERSION and KRAFT_VOTERS. Then follow a transaction's begin, two
     // features, `min.insync.replicas`, and its end.
-    assert_eq!(quorum.handle().status().high_watermark, 8);
+    assert_eq!(quorum.handle().status().committed, 8);
     assert_eq!(quorum.handle().status().kraft_version, 1);
     quorum.stop().await.unwrap();
     let state = std::fs::read_to_string(folder.metadata().join("quorum-state")).unwrap();
@@ -35,10 +35,10 @@ async fn a_new_cluster_starts_with_the_same_metadata_records_as_in_kafka() {
         "{\"leaderId\":1,\"leaderEpoch\":1,\"votedId\":-1,\"votedDirectoryId\":\"AAAAAAAAAAAAAAAAAAAAAA\",\
          \"data_version\":1}"
     );
-    let quorum = folder.start(&[]);
+    let quorum = folder.start(&[]).await;
     let status = quorum.handle().status();
     assert_eq!(
-        (status.high_watermark, status.leader_epoch),
+        (status.committed, status.epoch),
         (9, 2),
         "one more LEADER_CHANGE and nothing else"
     );
@@ -48,7 +48,7 @@ async fn a_new_cluster_starts_with_the_same_metadata_records_as_in_kafka() {
 #[tokio::test]
 async fn acknowledged_metadata_changes_survive_a_crash() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[("metadata.max.idle.interval.ms", "0")]);
+    let quorum = folder.start(&[("metadata.max.idle.interval.ms", "0")]).await;
     let handle = quorum.handle();
     let submits: Vec<_> = (0..50)
         .map(|_| {
@@ -59,20 +59,18 @@ async fn acknowledged_metadata_changes_survive_a_crash() {
     for submit in submits {
         let done = submit.await.unwrap();
         assert_eq!(done.reply, done.offset);
-        assert!(handle.status().high_watermark > done.offset);
+        assert!(handle.status().committed > done.offset);
     }
-    let end = handle.status().log_end;
+    let end = handle.status().log_end.offset;
     // A drop without `stop` is like a killed process.
     drop(quorum);
-    let opened = folder.open().unwrap();
-    assert_eq!(opened.replay.image().offset, end - 1);
-    assert_eq!(opened.store.epoch(), 2);
+    assert_eq!(folder.image().offset, end - 1);
 }
 
 #[tokio::test]
 async fn a_stopped_controller_rejects_commands() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[]);
+    let quorum = folder.start(&[]).await;
     let handle = quorum.handle();
     quorum.stop().await.unwrap();
     assert_eq!(handle.submit(change).await.unwrap_err(), Undecided::Stopped);
@@ -81,7 +79,7 @@ async fn a_stopped_controller_rejects_commands() {
 #[tokio::test]
 async fn metadata_records_that_contradict_the_log_stop_the_quorum_and_are_not_written() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[]);
+    let quorum = folder.start(&[]).await;
     let handle = quorum.handle();
     let contradiction = |_: &Controller, _: &mut Moment<'_>| {
         Outcome::of(
@@ -97,17 +95,16 @@ async fn metadata_records_that_contradict_the_log_stop_the_quorum_and_are_not_wr
     assert_eq!(handle.submit(contradiction).await.unwrap_err(), Undecided::Stopped);
     assert_eq!(handle.submit(change).await.unwrap_err(), Undecided::Stopped);
     drop(quorum);
-    assert!(folder.open().is_ok());
+    assert!(folder.open(&[]).is_ok());
 }
 
 #[tokio::test]
 async fn an_observer_far_behind_gets_the_metadata_image_and_others_get_batches() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[]);
+    let quorum = folder.start(&[]).await;
     let handle = quorum.handle();
     let first = handle.submit(change).await.unwrap().offset;
     handle.submit(change).await.unwrap();
-    assert!(matches!(handle.read(0), MetadataRead::Snapshot(image) if image.offset == first + 1));
     let MetadataRead::Batches(batches) = handle.read(first + 1) else {
         panic!("a batch was to come")
     };
@@ -116,16 +113,19 @@ async fn an_observer_far_behind_gets_the_metadata_image_and_others_get_batches()
         [first + 1]
     );
     assert!(matches!(handle.read(first + 2), MetadataRead::Batches(none) if none.is_empty()));
+    let many = |_: &Controller, _: &mut Moment<'_>| Outcome::of(vec![change_record(); 2_000], ());
+    let last = handle.submit(many).await.unwrap().offset;
+    assert!(matches!(handle.read(first), MetadataRead::Snapshot(image) if image.offset == last));
     quorum.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn the_records_of_a_large_command_are_split_into_several_batches() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[]);
+    let quorum = folder.start(&[]).await;
     let handle = quorum.handle();
     let many = |_: &Controller, _: &mut Moment<'_>| Outcome::of(vec![change_record(); MAX_RECORDS_PER_COMMAND + 5], ());
-    let from = handle.status().log_end;
+    let from = handle.status().log_end.offset;
     handle.submit(many).await.unwrap();
     let second = from + MAX_RECORDS_PER_COMMAND as Offset;
     let MetadataRead::Batches(batches) = handle.read(second) else {
@@ -142,11 +142,13 @@ async fn the_records_of_a_large_command_are_split_into_several_batches() {
 #[tokio::test]
 async fn a_snapshot_and_later_records_restore_the_same_metadata_image() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[
-        ("metadata.log.max.record.bytes.between.snapshots", "1"),
-        // No no-op records, so that the offsets do not depend on the speed of the test.
-        ("metadata.max.idle.interval.ms", "0"),
-    ]);
+    let quorum = folder
+        .start(&[
+            ("metadata.log.max.record.bytes.between.snapshots", "1"),
+            // No no-op records, so that the offsets do not depend on the speed of the test.
+            ("metadata.max.idle.interval.ms", "0"),
+        ])
+        .await;
     let handle = quorum.handle();
     let topic = CreatableTopic {
         name: "a".into(),
@@ -164,17 +166,15 @@ async fn a_snapshot_and_later_records_restore_the_same_metadata_image() {
         38,
         "there is no broker yet"
     );
-    handle.0.take_snapshot();
-    let image = handle.0.lock().committed.clone();
+    let image = committed_image(&handle);
     handle.submit(sign_of_life).await.unwrap();
     quorum.stop().await.unwrap();
     let snapshot = crate::quorum::snapshots::find(&folder.metadata())
         .unwrap()
         .pop_last()
         .unwrap();
-    assert!(snapshot.end_offset > image.offset);
-    let opened = folder.open().unwrap();
-    let mut replayed = opened.replay.image().clone();
+    assert!(snapshot.end_offset > 0);
+    let mut replayed = folder.image();
     assert_eq!(replayed.offset, image.offset + 1);
     replayed.offset = image.offset;
     assert_eq!(replayed, *image);
@@ -201,7 +201,11 @@ async fn upgrade(handle: &QuorumHandle) -> Offset {
 fn known(handle: &QuorumHandle) -> (i16, Uuid) {
     let status = handle.status();
     assert_eq!(handle.kraft_version(), status.kraft_version);
-    (status.kraft_version, status.voter_directory)
+    let core = handle.0.core.lock();
+    (
+        status.kraft_version,
+        core.replica.voters().get(1).unwrap().voter_directory_id,
+    )
 }
 
 /// The `data_version` in `quorum-state`.
@@ -210,22 +214,23 @@ fn state_version(folder: &Folder) -> i32 {
     i32::from(state.unwrap().voters.is_none())
 }
 
+const QUIET: (&str, &str) = ("metadata.max.idle.interval.ms", "0");
 const FIXED: (&str, &str) = ("controller.quorum.voters", "1@localhost:9093");
 
 #[tokio::test]
 async fn upgrading_kraft_version_writes_the_same_voter_records_as_kafka() {
     let folder = Folder::formatted_for(None);
-    let quorum = folder.start(&[FIXED]);
+    let quorum = folder.start(&[FIXED, QUIET]).await;
     let handle = quorum.handle();
     assert_eq!(known(&handle), (0, Uuid::ZERO));
-    let before = handle.status().log_end;
+    let before = handle.status().log_end.offset;
     assert_eq!(
         upgrade(&handle).await,
-        before + 1,
-        "two control records; what follows only says that the controller lives"
+        before + 2,
+        "two control records and a no-op record"
     );
     assert_eq!(known(&handle), (1, DIRECTORY));
-    assert_eq!(upgrade(&handle).await, before + 1, "it has been upgraded");
+    assert_eq!(upgrade(&handle).await, before + 3, "only a no-op record");
     // The records that Apache Kafka 4.3.1 writes, except for the directory id and the address.
     let mut found = Vec::new();
     let log = std::fs::read(folder.metadata().join("00000000000000000000.log")).unwrap();
@@ -249,7 +254,7 @@ async fn upgrading_kraft_version_writes_the_same_voter_records_as_kafka() {
     // A drop without `stop` is like a killed process.
     drop(quorum);
     for configured in [&[FIXED][..], &[]] {
-        let quorum = folder.start(configured);
+        let quorum = folder.start(configured).await;
         assert_eq!(known(&quorum.handle()), (1, DIRECTORY), "{configured:?}");
         assert_eq!(state_version(&folder), 1);
         quorum.stop().await.unwrap();
@@ -259,35 +264,26 @@ async fn upgrading_kraft_version_writes_the_same_voter_records_as_kafka() {
 #[tokio::test]
 async fn snapshots_contain_the_voters_only_after_the_kraft_version_upgrade() {
     let folder = Folder::formatted_for(None);
-    let quorum = folder.start(&[FIXED]);
-    let handle = quorum.handle();
-    let voters = || {
-        handle.0.take_snapshot();
-        let id = handle.0.store.latest_snapshot().unwrap();
+    for is_upgraded in [false, true] {
+        let quorum = folder.start(&[FIXED, QUIET]).await;
+        if is_upgraded {
+            upgrade(&quorum.handle()).await;
+        }
+        quorum.stop().await.unwrap();
+        let store = folder
+            .open(&[("metadata.log.max.record.bytes.between.snapshots", "1")])
+            .unwrap()
+            .store;
+        store.commit(store.end_offset()).unwrap();
+        let id = store.snapshot_if_due(1_000).unwrap().unwrap().id;
         let bytes = crate::quorum::snapshots::read(&folder.metadata(), id).unwrap();
-        read_snapshot(&bytes, |_| {}).unwrap().voters
-    };
-    assert_eq!(voters(), None);
-    let image = handle.committed_image();
-    upgrade(&handle).await;
-    assert!(voters().is_some());
-    handle.0.store.take_snapshot(&image, 0, 0).unwrap();
-    let id = SnapshotId {
-        end_offset: image.offset + 1,
-        epoch: image.epoch,
-    };
-    let bytes = crate::quorum::snapshots::read(&folder.metadata(), id).unwrap();
-    assert_eq!(
-        read_snapshot(&bytes, |_| {}).unwrap().voters,
-        None,
-        "of an image from before"
-    );
-    quorum.stop().await.unwrap();
+        assert_eq!(read_snapshot(&bytes, |_| {}).unwrap().voters.is_some(), is_upgraded);
+    }
     // Only the snapshot is left.
     for file in ["00000000000000000000.log", "leader-epoch-checkpoint"] {
         std::fs::remove_file(folder.metadata().join(file)).unwrap();
     }
-    let quorum = folder.start(&[FIXED]);
+    let quorum = folder.start(&[FIXED]).await;
     assert_eq!(known(&quorum.handle()), (1, DIRECTORY));
     quorum.stop().await.unwrap();
 }
@@ -295,14 +291,14 @@ async fn snapshots_contain_the_voters_only_after_the_kraft_version_upgrade() {
 #[tokio::test]
 async fn an_idle_controller_writes_no_op_records() {
     let folder = Folder::formatted();
-    let quorum = folder.start(&[("metadata.max.idle.interval.ms", "1")]);
-    let mut end = quorum.handle().0.high_watermark.subscribe();
+    let quorum = folder.start(&[("metadata.max.idle.interval.ms", "1")]).await;
+    let mut end = quorum.handle().news();
     for _ in 0..3 {
         end.changed().await.unwrap();
     }
     let written = *end.borrow();
     quorum.stop().await.unwrap();
-    assert!(folder.open().unwrap().replay.image().offset + 1 >= written);
+    assert!(folder.image().offset + 1 >= written);
 }
 
 /// The control records of the latest epoch, with the voters in them.
@@ -330,8 +326,7 @@ async fn a_new_leader_writes_voter_records_only_if_its_endpoint_has_changed() {
     ] {
         let mut identity = identity();
         identity.endpoints[0].port = port;
-        let clock = Arc::new(ManualClock::at(1_000));
-        let quorum = Quorum::start(folder.open().unwrap(), identity, &config(&[]), clock).unwrap();
+        let quorum = folder.start_as(identity, &[]).await;
         quorum.stop().await.unwrap();
         let (records, voters) = epoch_begins_with(&folder);
         assert_eq!(records, expected, "{port}");
@@ -341,20 +336,15 @@ async fn a_new_leader_writes_voter_records_only_if_its_endpoint_has_changed() {
 }
 
 #[tokio::test]
-async fn followers_are_woken_for_metadata_changes_but_not_for_no_op_records() {
-    let folder = Folder::formatted_for(None);
-    let quorum = folder.start(&[FIXED]);
-    let handle = quorum.handle();
-    let mut news = handle.news();
-    for _ in 0..SIGNS_PER_FLUSH {
-        let status = handle.status();
-        assert_eq!(status.log_end, status.high_watermark, "nobody lags");
-        handle.submit(sign_of_life).await.unwrap();
+async fn a_leader_epoch_is_not_reused_if_the_quorum_state_file_is_lost_or_damaged() {
+    for damage in [None, Some(&b""[..]), Some(b"noise")] {
+        let folder = Folder::formatted();
+        folder.start(&[]).await.stop().await.unwrap();
+        let path = folder.metadata().join("quorum-state");
+        match damage {
+            None => std::fs::remove_file(path).unwrap(),
+            Some(bytes) => std::fs::write(path, bytes).unwrap(),
+        }
+        assert_eq!(folder.start(&[]).await.handle().status().epoch, 2, "{damage:?}");
     }
-    let mut end = handle.0.high_watermark.subscribe();
-    end.wait_for(|end| *end > *news.borrow()).await.unwrap();
-    assert!(!news.has_changed().unwrap());
-    upgrade(&handle).await;
-    news.changed().await.unwrap();
-    quorum.stop().await.unwrap();
 }

@@ -1,13 +1,30 @@
 use super::*;
-use crate::quorum::testing::Folder;
-use ottla_schema::no_op_record::NoOpRecord;
+use crate::quorum::testing::{Folder, config};
+use bytes::Bytes;
+use ottla_base::record::build::BatchSpec;
+use ottla_base::record::control::{ControlType, control_batch, kraft_version};
+use ottla_base::types::Uuid;
+use ottla_decisions::metadata::{MetadataVersion, feature};
+use ottla_decisions::raft::entries::data_batch;
+use ottla_decisions::raft::replica::LogEnd;
+use ottla_decisions::raft::snapshot::SnapshotBuilder;
+use ottla_schema::abort_transaction_record::AbortTransactionRecord;
+use ottla_schema::begin_transaction_record::BeginTransactionRecord;
+use ottla_schema::end_transaction_record::EndTransactionRecord;
+use ottla_schema::feature_level_record::FeatureLevelRecord;
 use ottla_schema::topic_record::TopicRecord;
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 const NOW: Timestamp = 1_000;
+/// A snapshot is due after each record, and only the latest one is kept.
+const EAGER: &[(&str, &str)] = &[
+    ("metadata.log.max.record.bytes.between.snapshots", "1"),
+    ("metadata.max.retention.bytes", "0"),
+];
+
+fn open(folder: &Folder) -> MetadataStore {
+    folder.open(EAGER).unwrap().store
+}
 
 fn topic(number: u8) -> MetadataRecord {
     TopicRecord {
@@ -17,241 +34,295 @@ fn topic(number: u8) -> MetadataRecord {
     .into()
 }
 
-/// A store whose node is the quorum leader, and its metadata so far.
-fn led(folder: &Folder) -> (MetadataStore, Replay) {
-    let Opened {
-        mut store, mut replay, ..
-    } = folder.open().unwrap();
-    store.begin_epoch(&[], NOW).unwrap();
-    replay.passed(store.log().end_offset() - 1, store.epoch());
-    (store, replay)
+fn level() -> MetadataRecord {
+    FeatureLevelRecord {
+        name: feature::METADATA_VERSION.into(),
+        feature_level: 30,
+    }
+    .into()
 }
 
-fn append(store: &MetadataStore, record: MetadataRecord) -> Offset {
-    let drafts = store.draft(vec![record], MetadataVersion::LATEST, true).unwrap();
-    store.append(&drafts[0], NOW).unwrap().0
+fn encoded(record: &MetadataRecord) -> Bytes {
+    record.encode(MetadataVersion::LATEST).unwrap()
 }
 
-fn write(store: &MetadataStore, replay: &mut Replay, record: MetadataRecord) {
-    let base = append(store, record.clone());
-    replay.apply(base, store.epoch(), &record).unwrap();
-    store.flush(base + 1, NOW).unwrap();
+fn append_values(store: &MetadataStore, epoch: LeaderEpoch, values: &[Bytes]) {
+    let batch = data_batch(store.end_offset(), epoch, NOW, values.iter());
+    store.write(&Write::Append(batch), NOW).unwrap();
+}
+
+fn append(store: &MetadataStore, epoch: LeaderEpoch, records: &[MetadataRecord]) {
+    append_values(store, epoch, &Vec::from_iter(records.iter().map(encoded)));
+}
+
+/// Appends a batch, flushes it and commits it.
+fn commit(store: &MetadataStore, records: &[MetadataRecord]) {
+    append(store, 1, records);
+    store.flush(store.end_offset(), NOW).unwrap();
+    store.commit(store.end_offset()).unwrap();
+}
+
+fn topics(image: &Image) -> Vec<&str> {
+    image.topics().map(|topic| topic.name.as_str()).collect()
+}
+
+/// The offset of the image, or for each batch its offset and number of records.
+fn read(store: &MetadataStore, from: Offset) -> Result<Vec<(Offset, usize)>, Offset> {
+    let outline = |batch: &Arc<MetadataBatch>| (batch.base_offset, batch.records.len());
+    match store.read(from) {
+        MetadataRead::Batches(batches) => Ok(batches.iter().map(outline).collect()),
+        MetadataRead::Snapshot(image) => Err(image.offset),
+    }
+}
+
+fn snapshot(id: SnapshotId, records: &[MetadataRecord]) -> Bytes {
+    let mut builder = SnapshotBuilder::new(id.epoch, &SnapshotHead::default(), NOW);
+    records.iter().for_each(|record| builder.push(encoded(record)));
+    builder.finish().into()
 }
 
 fn log_file(folder: &Folder) -> PathBuf {
     folder.metadata().join("00000000000000000000.log")
 }
 
+fn change_log_file(folder: &Folder, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = std::fs::read(log_file(folder)).unwrap();
+    change(&mut bytes);
+    std::fs::write(log_file(folder), bytes).unwrap();
+}
+
 #[test]
 fn an_incomplete_last_batch_is_truncated_without_losing_earlier_records() {
     for torn in (1..100).step_by(9) {
         let folder = Folder::formatted();
-        let (store, mut replay) = led(&folder);
-        write(&store, &mut replay, topic(1));
-        let whole = std::fs::metadata(log_file(&folder)).unwrap().len();
-        append(&store, topic(2));
+        let store = open(&folder);
+        commit(&store, &[topic(1)]);
+        let whole = std::fs::read(log_file(&folder)).unwrap().len();
+        append(&store, 1, &[topic(2)]);
         drop(store);
-        let longer = std::fs::metadata(log_file(&folder)).unwrap().len();
-        let file = OpenOptions::new().write(true).open(log_file(&folder)).unwrap();
-        file.set_len((whole + torn).min(longer - 1)).unwrap();
-        let opened = folder.open().unwrap();
-        let names: Vec<_> = opened
-            .replay
-            .image()
-            .topics()
-            .map(|topic| topic.name.as_str())
-            .collect();
-        assert_eq!(names, ["topic-1"], "{torn} bytes of the torn batch");
+        change_log_file(&folder, |bytes| bytes.truncate((whole + torn).min(bytes.len() - 1)));
+        assert_eq!(topics(&folder.image()), ["topic-1"], "{torn} bytes of the torn batch");
     }
 }
 
 #[test]
 fn the_metadata_log_ends_before_a_page_that_was_never_flushed() {
-    const PAGE: u64 = 4096;
+    const PAGE: usize = 4096;
     let folder = Folder::formatted();
-    let (store, mut replay) = led(&folder);
-    write(&store, &mut replay, topic(1));
-    for number in 2..200 {
-        append(&store, topic(number));
-    }
+    let store = open(&folder);
+    commit(&store, &[topic(1)]);
+    (2..200).for_each(|number| append(&store, 1, &[topic(number)]));
     drop(store);
-    let file = OpenOptions::new().write(true).open(log_file(&folder)).unwrap();
-    assert!(file.metadata().unwrap().len() > 3 * PAGE);
-    file.write_all_at(&[0; PAGE as usize], PAGE).unwrap();
-    let topics = folder.open().unwrap().replay.image().topic_count();
+    change_log_file(&folder, |bytes| {
+        assert!(bytes.len() > 3 * PAGE);
+        bytes[PAGE..2 * PAGE].fill(0);
+    });
+    let topics = folder.image().topic_count();
     assert!((1..100).contains(&topics), "{topics}");
 }
 
 #[test]
 fn garbage_after_the_last_batch_is_truncated() {
     let folder = Folder::formatted();
-    let (store, mut replay) = led(&folder);
-    write(&store, &mut replay, topic(1));
-    drop(store);
-    let mut file = OpenOptions::new().append(true).open(log_file(&folder)).unwrap();
-    file.write_all(&[0xa5; 5000]).unwrap();
-    let (store, replay) = led(&folder);
-    assert_eq!(replay.image().topic_count(), 1);
-    assert_eq!(store.epoch(), 2);
+    commit(&open(&folder), &[topic(1)]);
+    change_log_file(&folder, |bytes| bytes.extend([0xa5; 5000]));
+    commit(&open(&folder), &[topic(2)]);
+    assert_eq!(folder.image().topic_count(), 2);
 }
 
 #[test]
-fn a_controller_does_not_start_if_a_flushed_batch_is_damaged() {
+fn a_damaged_log_stops_a_controller_but_a_broker_discards_it_and_keeps_its_epoch() {
     let folder = Folder::formatted();
-    let (store, mut replay) = led(&folder);
-    let at = std::fs::metadata(log_file(&folder)).unwrap().len();
-    write(&store, &mut replay, topic(1));
-    write(&store, &mut replay, topic(2));
+    let store = open(&folder);
+    let state = QuorumState::led_by(1, 6, None);
+    store.write(&Write::QuorumState(state.clone()), NOW).unwrap();
+    commit(&store, &[topic(1)]);
+    commit(&store, &[topic(2)]);
     drop(store);
-    let mut bytes = std::fs::read(log_file(&folder)).unwrap();
-    bytes[at as usize + 70] ^= 1;
-    std::fs::write(log_file(&folder), bytes).unwrap();
-    let error = folder.open().err().unwrap().to_string();
+    change_log_file(&folder, |bytes| bytes[70] ^= 1);
+    let error = folder.open(&[]).err().unwrap().to_string();
     assert!(error.contains("damaged"), "{error}");
-}
-
-#[test]
-fn a_leader_epoch_is_not_reused_if_the_quorum_state_file_is_lost_or_damaged() {
-    for damage in [None, Some(&b""[..]), Some(b"noise")] {
-        let folder = Folder::formatted();
-        drop(led(&folder));
-        let path = folder.metadata().join("quorum-state");
-        match damage {
-            None => std::fs::remove_file(path).unwrap(),
-            Some(bytes) => std::fs::write(path, bytes).unwrap(),
-        }
-        assert_eq!(folder.open().unwrap().store.epoch(), 2, "{damage:?}");
-    }
-}
-
-#[test]
-fn only_the_sole_voter_can_open_the_metadata_log() {
-    let refused = |listed: &str| {
-        Err(format!(
-            "node 1 is not the only voter of the metadata log; its voters are {listed}, and controllers of Ottla do not share one yet"
-        ))
-    };
-    let none = "the metadata log has no voters: format the folder with --standalone".to_owned();
-    for (case, named, configured, expected) in [
-        ("in the log", Some(vec![1]), vec![], Ok(1)),
-        ("the log wins", Some(vec![1]), vec![7], Ok(1)),
-        ("other in the log", Some(vec![2]), vec![1], refused("2")),
-        ("several in the log", Some(vec![1, 2]), vec![], refused("1, 2")),
-        ("configured", None, vec![1], Ok(0)),
-        ("several configured", None, vec![1, 2, 3], refused("1, 2, 3")),
-        ("nobody", None, vec![], Err(none)),
-    ] {
-        let folder = Folder::formatted_for(named.as_deref());
-        let place = LogLocation::alone(folder.metadata(), TOPIC, 0, Uuid::ONE);
-        let mut settings = StoreSettings::new(&crate::quorum::testing::config(&[]));
-        settings.static_voters = configured;
-        let opened = MetadataStore::open(place, settings, 1, NOW);
-        let kraft_version = opened
-            .map(|opened| opened.store.kraft_version(0))
-            .map_err(|error| error.to_string());
-        assert_eq!(kraft_version, expected, "{case}");
-    }
+    let opened = MetadataStore::open_or_discard(folder.place(), StoreSettings::new(&config(&[])), NOW).unwrap();
+    assert_eq!((opened.store.end_offset(), opened.state), (0, Some(state)));
+    assert!(opened.warnings.last().unwrap().contains("fetched again"));
+    commit(&opened.store, &[level()]);
 }
 
 #[test]
 fn old_snapshots_and_log_segments_are_removed_without_losing_metadata() {
     let folder = Folder::formatted();
-    let (mut store, mut replay) = led(&folder);
-    store.files.settings.retention_bytes = 0;
+    let store = open(&folder);
+    commit(&store, &[level()]);
+    let mut latest = None;
     for number in 1..=3 {
-        write(&store, &mut replay, topic(number));
-        store.log().roll(NOW).unwrap();
-        store.take_snapshot(replay.image(), NOW, NOW).unwrap();
+        commit(&store, &[topic(number)]);
+        store.files.log.roll(NOW).unwrap();
+        latest = store.snapshot_if_due(NOW).unwrap().map(|stored| stored.id);
     }
-    write(&store, &mut replay, NoOpRecord::default().into());
-    assert_eq!(store.clean(NOW).unwrap(), 3, "the one from formatting and two of three");
-    assert_eq!(store.log().log_start(), store.latest_snapshot().unwrap().end_offset);
-    let image = replay.image().clone();
+    commit(&store, &[topic(4)]);
+    assert_eq!(store.clean(NOW).unwrap(), latest);
+    assert_eq!(store.files.log.log_start(), latest.unwrap().end_offset);
     store.close(NOW).unwrap();
-    drop(store);
-    let opened = folder.open().unwrap();
-    assert_eq!(*opened.replay.image(), image);
-    assert_eq!(
-        opened.store.kraft_version(image.offset),
-        1,
+    assert_eq!(&folder.image(), store.committed().image());
+    assert!(
+        folder.open(&[]).unwrap().outline.voters().is_some(),
         "the snapshot knows the voters"
     );
 }
 
 #[test]
-fn if_a_snapshot_is_unreadable_the_previous_one_is_used() {
-    let folder = Folder::formatted();
-    let (store, mut replay) = led(&folder);
-    write(&store, &mut replay, topic(1));
-    store.take_snapshot(replay.image(), NOW, NOW).unwrap();
-    let id = store.latest_snapshot().unwrap();
-    let image = replay.image().clone();
-    drop(store);
-    let path = folder.metadata().join(id.file_name());
-    std::fs::remove_file(&path).unwrap();
-    std::fs::write(&path, b"noise").unwrap();
-    let opened = folder.open().unwrap();
-    assert_eq!(*opened.replay.image(), image);
-    assert!(opened.warnings[0].contains(&id.file_name()), "{:?}", opened.warnings);
+fn if_a_snapshot_is_unreadable_the_previous_one_or_the_whole_log_is_used() {
+    for (folder, previous) in [
+        (Folder::formatted(), Some(SnapshotId::FORMATTED)),
+        (Folder::empty(), None),
+    ] {
+        let store = open(&folder);
+        commit(&store, &[level(), topic(1)]);
+        let name = store.snapshot_if_due(NOW).unwrap().unwrap().id.file_name();
+        std::fs::remove_file(folder.metadata().join(&name)).unwrap();
+        std::fs::write(folder.metadata().join(&name), b"noise").unwrap();
+        assert_eq!(&folder.image(), store.committed().image());
+        let opened = folder.open(&[]).unwrap();
+        assert!(opened.warnings[0].contains(&name), "{:?}", opened.warnings);
+        assert_eq!(opened.store.files.latest_snapshot(), previous, "it is not served");
+    }
 }
 
 #[test]
-fn if_the_only_snapshot_is_unreadable_the_whole_log_is_used() {
+fn invalid_metadata_records_are_skipped() {
     let folder = Folder::formatted();
-    let (store, mut replay) = led(&folder);
-    write(&store, &mut replay, topic(1));
-    store.take_snapshot(replay.image(), NOW, NOW).unwrap();
-    let path = folder.metadata().join(store.latest_snapshot().unwrap().file_name());
-    drop(store);
-    snapshots::remove(&folder.metadata(), SnapshotId::FORMATTED).unwrap();
-    std::fs::remove_file(&path).unwrap();
-    std::fs::write(&path, b"noise").unwrap();
-    let opened = folder.open().unwrap();
-    assert_eq!(opened.replay.image(), replay.image());
-    assert_eq!(opened.store.latest_snapshot(), None, "it is not served to followers");
-}
-
-#[test]
-fn a_kraft_version_upgrade_takes_effect_at_its_offset() {
-    let folder = Folder::formatted_for(None);
-    let place = LogLocation::alone(folder.metadata(), TOPIC, 0, Uuid::ONE);
-    let mut settings = StoreSettings::new(&crate::quorum::testing::config(&[]));
-    settings.static_voters = vec![1];
-    let mut store = MetadataStore::open(place, settings, 1, NOW).unwrap().store;
-    store.begin_epoch(&[], NOW).unwrap();
-    let before = store.log().end_offset() - 1;
-    let (last, _) = store.upgrade_quorum((Uuid([7; 16]), &[]), NOW).unwrap();
-    let known = |at| (store.kraft_version(at), store.voter_directory(at));
-    assert_eq!(
-        known(before),
-        (0, Uuid::ZERO),
-        "whoever has read so far knows nothing of it"
-    );
-    assert_eq!(known(last), (1, Uuid([7; 16])));
-}
-
-#[test]
-fn invalid_metadata_records_are_skipped_when_the_log_is_opened() {
-    let folder = Folder::formatted();
-    let (store, mut replay) = led(&folder);
-    write(&store, &mut replay, topic(1));
-    let whole = topic(2).encode(MetadataVersion::LATEST).unwrap();
-    let cut = whole.slice(..whole.len() - 1);
+    let store = open(&folder);
+    commit(&store, &[topic(1)]);
+    let whole = encoded(&topic(2));
     let longer = Bytes::from([&whole[..], &[0]].concat());
-    let end = store.log().end_offset();
-    let batch = data_batch(end, store.epoch(), NOW, [cut, longer].iter());
-    store.append_batch(&batch, NOW).unwrap();
-    append(&store, topic(1));
-    append(&store, topic(3));
+    append_values(&store, 1, &[whole.slice(..whole.len() - 1), longer]);
+    append(&store, 1, &[topic(1), topic(3)]);
     drop(store);
     for restart in ["first", "second"] {
-        let opened = folder.open().unwrap();
-        let image = opened.replay.image();
-        let names: Vec<_> = image.topics().map(|topic| topic.name.as_str()).collect();
+        let image = folder.image();
         assert_eq!(
-            (names, image.offset),
-            (vec!["topic-1", "topic-3"], end + 3),
+            (topics(&image), image.offset),
+            (vec!["topic-1", "topic-3"], 4),
             "{restart}"
         );
+    }
+}
+
+#[test]
+fn uncommitted_metadata_records_are_not_read_and_may_be_truncated() {
+    let folder = Folder::empty();
+    let store = open(&folder);
+    append(&store, 1, &[level(), topic(1)]);
+    append(&store, 1, &[topic(2)]);
+    assert_eq!(read(&store, 0), Ok(vec![]));
+    store.commit(2).unwrap();
+    assert_eq!(read(&store, 0), Ok(vec![(0, 2)]));
+    store.write(&Write::Truncate(2), NOW).unwrap();
+    append(&store, 2, &[topic(3)]);
+    store.commit(3).unwrap();
+    assert_eq!(read(&store, 2), Ok(vec![(2, 1)]));
+    assert_eq!(topics(store.committed().image()), ["topic-1", "topic-3"]);
+}
+
+#[test]
+fn an_unfinished_metadata_transaction_is_not_part_of_the_image() {
+    for (case, last, expected) in [
+        ("ended", EndTransactionRecord::default().into(), 2),
+        ("aborted", AbortTransactionRecord::default().into(), 1),
+    ] {
+        let folder = Folder::empty();
+        let store = open(&folder);
+        commit(&store, &[level(), topic(1)]);
+        assert!(store.snapshot_if_due(NOW).unwrap().is_some());
+        commit(&store, &[BeginTransactionRecord::default().into(), topic(2)]);
+        let committed = store.committed();
+        assert_eq!(committed.image().topic_count(), 1, "{case}");
+        assert_eq!(
+            committed.transaction_start(),
+            Some(2),
+            "{case}: a new leader must abort it"
+        );
+        assert_eq!(read(&store, 2), Ok(vec![(2, 2)]), "{case}: a reader holds it itself");
+        assert_eq!(
+            store.snapshot_if_due(NOW).unwrap(),
+            None,
+            "{case}: nothing new is whole"
+        );
+        commit(&store, &[last]);
+        assert!(store.snapshot_if_due(NOW).unwrap().is_some());
+        store.close(NOW).unwrap();
+        let Opened { store, warnings, .. } = folder.open(&[]).unwrap();
+        let found = (store.committed().image().topic_count(), read(&store, 0), warnings);
+        assert_eq!(found, (expected, Err(4), vec![]), "{case}");
+    }
+}
+
+#[test]
+fn a_snapshot_from_the_leader_replaces_the_log() {
+    let folder = Folder::empty();
+    let store = open(&folder);
+    append(&store, 1, &[topic(9)]);
+    let install = |store: &MetadataStore, end_offset| {
+        let id = SnapshotId { end_offset, epoch: 4 };
+        store
+            .write(&Write::InstallSnapshot(id, snapshot(id, &[level(), topic(1)])), NOW)
+            .unwrap();
+        id
+    };
+    install(&store, 50);
+    assert_eq!((read(&store, 0), read(&store, 50)), (Err(49), Ok(vec![])));
+    append(&store, 4, &[topic(2)]);
+    store.commit(51).unwrap();
+    store.close(NOW).unwrap();
+    let Opened { store, warnings, .. } = folder.open(&[]).unwrap();
+    assert_eq!(warnings, Vec::<String>::new());
+    assert_eq!(read(&store, 50), Ok(vec![]), "until a leader says what is committed");
+    store.commit(51).unwrap();
+    assert_eq!(topics(store.committed().image()), ["topic-1", "topic-2"]);
+    let later = install(&store, 80);
+    assert_eq!(Vec::from_iter(snapshots::find(&folder.metadata()).unwrap()), [later]);
+}
+
+#[test]
+fn after_a_crash_the_log_continues_at_the_end_of_a_newer_snapshot() {
+    for (case, epochs) in [
+        ("a shorter log", vec![1]),
+        ("a longer one of no leader", vec![3; 60]),
+        ("one that differs before its end", [vec![3; 55], vec![5; 5]].concat()),
+    ] {
+        let folder = Folder::empty();
+        let store = open(&folder);
+        epochs.into_iter().for_each(|epoch| append(&store, epoch, &[topic(9)]));
+        drop(store);
+        let id = SnapshotId {
+            end_offset: 50,
+            epoch: 4,
+        };
+        snapshots::write(&folder.metadata(), id, &snapshot(id, &[level()])).unwrap();
+        assert_eq!(
+            folder.open(&[]).unwrap().outline.end(),
+            LogEnd { offset: 50, epoch: 4 },
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn unknown_metadata_records_cause_an_error() {
+    let unknown = data_batch(0, 1, NOW, [Bytes::from_static(&[1, 99, 3])].iter());
+    let spec = BatchSpec {
+        leader_epoch: 1,
+        ..BatchSpec::default()
+    };
+    let later = control_batch(spec, NOW, &[(ControlType::KraftVersion, kraft_version(2))]);
+    for (bytes, says) in [
+        (unknown, "metadata record 99 version 3 is not known at 0"),
+        (later, "a control record at offset 0 is not known"),
+    ] {
+        let folder = Folder::empty();
+        let store = open(&folder);
+        store.write(&Write::Append(bytes), NOW).unwrap();
+        let error = store.commit(1).unwrap_err();
+        assert!(error.to_string().contains(says) && !error.is_damage(), "{error}");
     }
 }

@@ -223,3 +223,9 @@ pub fn candidacy(request: &Request) -> &vote_request::PartitionData {
     };
     &vote.topics[0].partitions[0]
 }
+
+impl Request {
+    pub fn is_fetch(&self) -> bool {
+        matches!(self, Request::Fetch(_) | Request::FetchSnapshot(_))
+    }
+}

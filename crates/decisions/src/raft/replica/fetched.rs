@@ -4,7 +4,7 @@
 //! Each batch must be intact, begin exactly where the log ends, and have an epoch between that of the previous batch
 //! and that of the leader. One bad batch rejects the whole response.
 
-use crate::raft::follow::{Fatal, LocalLog, LogEnd};
+use crate::raft::replica::{Fatal, LogEnd, LogOutline};
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
 use ottla_base::config::voters::Address;
@@ -117,7 +117,7 @@ pub fn judge(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Result<
 
 /// The offset from which the local log may differ from the leader's. `leaders` is the last epoch that both logs may
 /// share, and its end offset in the leader's log.
-pub fn truncation_point(leaders: LogEnd, log: &dyn LocalLog, committed: Offset) -> Result<Offset, Fatal> {
+pub fn truncation_point(leaders: LogEnd, log: &LogOutline, committed: Offset) -> Result<Offset, Fatal> {
     let local = match leaders.epoch {
         0 => log.end(),
         epoch => log.end_of_epoch(epoch),

@@ -1,0 +1,53 @@
+//! The error of everything that reads or writes the metadata log.
+
+use std::{fmt, io};
+
+/// Why the metadata log cannot be used, in one line.
+#[derive(Debug)]
+pub struct StoreError {
+    text: String,
+    /// Whether the cause is damaged files. See `is_damage`.
+    damage: bool,
+}
+
+impl fmt::Display for StoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for StoreError {}
+
+impl StoreError {
+    pub(super) fn new(what: &str, why: impl fmt::Display) -> StoreError {
+        StoreError::of(format!("{what}: {why}"))
+    }
+
+    pub(super) fn of(text: String) -> StoreError {
+        StoreError { text, damage: false }
+    }
+
+    /// An error for damaged files.
+    pub(super) fn damage(what: &str, why: impl fmt::Display) -> StoreError {
+        StoreError {
+            damage: true,
+            ..StoreError::new(what, why)
+        }
+    }
+
+    /// An error for records that this node has written but cannot apply.
+    pub(super) fn contradiction(error: &dyn fmt::Display) -> StoreError {
+        StoreError::new("the metadata contradicts itself", error)
+    }
+
+    /// Whether files are damaged. Another node may have good copies of them.
+    pub(super) fn is_damage(&self) -> bool {
+        self.damage
+    }
+}
+
+impl From<io::Error> for StoreError {
+    fn from(error: io::Error) -> StoreError {
+        StoreError::of(error.to_string())
+    }
+}
