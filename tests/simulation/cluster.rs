@@ -1,5 +1,6 @@
-//! The simulated cluster: a controller and three brokers on separate hosts, or one combined node.
+//! The simulated cluster: three brokers and their controllers, or one combined node.
 
+use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
 use crate::replicas::flushed_end;
@@ -32,7 +33,7 @@ static SHAPE: OnceLock<Shape> = OnceLock::new();
 /// Layout of the simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// A controller and three brokers.
+    /// Three brokers, and the controllers that `controllers::Voters` names.
     Cluster,
     /// One combined node. Data that it loses has no other copy.
     Alone,
@@ -66,10 +67,8 @@ pub fn brokers() -> &'static [HostId] {
 }
 
 pub fn nodes() -> &'static [HostId] {
-    match Shape::of_this_run() {
-        Shape::Cluster => &[1, 2, 3, CONTROLLER],
-        Shape::Alone => &[1],
-    }
+    static NODES: OnceLock<Vec<HostId>> = OnceLock::new();
+    NODES.get_or_init(|| [brokers(), controllers::separate()].concat())
 }
 
 /// Settings of controllers and brokers. Sessions are short so that many expire within a simulated minute, and segments
@@ -106,7 +105,6 @@ const SETTINGS: &[(&str, &str)] = &[
 const OF_CLUSTERS: &[(&str, &str)] = &[
     ("internal.metadata.log.segment.bytes", "10000"),
     ("metadata.log.max.record.bytes.between.snapshots", "5000"),
-    ("controller.quorum.bootstrap.servers", "10.0.0.100:9092"),
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
 ];
@@ -115,7 +113,6 @@ const OF_ONE: &[(&str, &str)] = &[
     // Large enough to leave a few pages unflushed.
     ("internal.metadata.log.segment.bytes", "30000"),
     ("metadata.log.max.record.bytes.between.snapshots", "60000"),
-    ("controller.quorum.bootstrap.servers", "10.0.0.1:9093"),
     ("default.replication.factor", "1"),
     ("min.insync.replicas", "1"),
     ("offsets.topic.replication.factor", "1"),
@@ -147,13 +144,12 @@ impl Process {
 
 fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
     let dirs: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
-    let (role, listeners) = match node {
-        _ if is_alone() => (
-            "broker,controller",
-            format!("PLAINTEXT://10.0.0.{node}:{PORT},CONTROLLER://10.0.0.{node}:9093"),
-        ),
-        CONTROLLER => ("controller", format!("CONTROLLER://10.0.0.{node}:{PORT}")),
-        _ => ("broker", format!("PLAINTEXT://10.0.0.{node}:{PORT}")),
+    let of_broker = format!("PLAINTEXT://10.0.0.{node}:{PORT}");
+    let of_controller = format!("CONTROLLER://{}", controllers::address(node));
+    let (role, listeners) = match controllers::separate() {
+        [] => ("broker,controller", format!("{of_broker},{of_controller}")),
+        separate if separate.contains(&node) => ("controller", of_controller),
+        _ => ("broker", of_broker),
     };
     let own = [
         ("process.roles", role.to_owned()),
@@ -167,29 +163,24 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
         .chain(of_shape)
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     own.into_iter()
+        .chain(controllers::settings(node))
         .map(|(key, value)| (key.to_owned(), value))
         .chain(shared)
         .collect()
 }
 
 /// Formats those of these log dirs that are empty, as an administrator would.
-fn format(node: HostId, dirs: &[PathBuf]) {
+fn format(node: HostId, dirs: &[PathBuf], is_new: bool) {
     let is_empty = |dir: &&PathBuf| !dir.join("meta.properties").exists();
     let empty: Vec<&PathBuf> = dirs.iter().filter(is_empty).collect();
     let settings = arguments(node, dirs);
     let lines: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let file = format!("{node}.properties");
     std::fs::write(&file, lines.join("\n")).expect("a file");
-    let voters = match node {
-        CONTROLLER => "--standalone",
-        _ if is_alone() => "--standalone",
-        _ => "--no-initial-controllers",
-    };
-    let words = [
-        "ottla", "storage", "format", "-t", CLUSTER_ID, voters, "-g", "-c", &file,
-    ];
+    let words = ["ottla", "storage", "format", "-t", CLUSTER_ID, "-g", "-c", &file].map(String::from);
+    let words = words.into_iter().chain(controllers::format_options(node, is_new));
     // The output is not needed. If formatting failed, the node does not start.
-    let _ = cli::parse(words.into_iter().map(Into::into));
+    let _ = cli::parse(words.map(Into::into));
     for dir in empty {
         let flushed = disk::flush_all(dir).and_then(|()| log_dirs::keep_names(dir));
         flushed.expect("the folder that was just made");
@@ -199,7 +190,9 @@ fn format(node: HostId, dirs: &[PathBuf]) {
 impl Cluster {
     /// Formats the folders of all nodes. Nothing is started yet.
     pub fn new(history: Arc<History>, log: Option<LevelFilter>) -> Cluster {
-        nodes().iter().for_each(|node| format(*node, &log_dirs::all(*node)));
+        nodes()
+            .iter()
+            .for_each(|node| format(*node, &log_dirs::all(*node), true));
         Cluster {
             history,
             log,
@@ -210,7 +203,7 @@ impl Cluster {
 
     /// Formats the empty disks of a node.
     pub fn format(&self, node: HostId) {
-        format(node, &log_dirs::working(node));
+        format(node, &log_dirs::working(node), false);
     }
 
     pub fn folder(&self, node: HostId) -> PathBuf {

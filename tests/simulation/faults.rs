@@ -1,7 +1,9 @@
 //! Causes random faults, usually several at the same time.
 
 use crate::admins::Admin;
-use crate::cluster::{CONTROLLER, Cluster, brokers, is_alone, nodes};
+use crate::cluster::{Cluster, brokers, is_alone, nodes};
+use crate::controllers;
+use crate::controllers::{Membership, Voters};
 use crate::damage::{Damage, take_copy};
 use crate::history::History;
 use crate::log_dirs;
@@ -30,9 +32,11 @@ enum Kind {
     FullDisk,
     FailedDir,
     ChangedDisk,
+    ControllersLosePower,
+    ChangedVoters,
 }
 
-const KINDS: [Kind; 12] = [
+const KINDS: [Kind; 14] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -45,6 +49,8 @@ const KINDS: [Kind; 12] = [
     Kind::FullDisk,
     Kind::FailedDir,
     Kind::ChangedDisk,
+    Kind::ControllersLosePower,
+    Kind::ChangedVoters,
 ];
 
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
@@ -52,8 +58,14 @@ const KINDS: [Kind; 12] = [
 fn some_kinds() -> Vec<Kind> {
     let needs_others = [Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
     let needs_dirs = [Kind::FailedDir, Kind::ChangedDisk];
+    let needs_quorum = [Kind::ControllersLosePower, Kind::ChangedVoters];
+    // A voter of a static quorum must keep its metadata log.
+    let loses_metadata = [Kind::Damage];
+    let voters = Voters::of_this_run();
     let possible = KINDS
         .into_iter()
+        .filter(|kind| voters.can_change() || !needs_quorum.contains(kind))
+        .filter(|kind| voters != Voters::Combined || !loses_metadata.contains(kind))
         .filter(|kind| !is_alone() || !needs_others.contains(kind))
         .filter(|kind| log_dirs::are_several() || !needs_dirs.contains(kind));
     let mut kinds: Vec<Kind> = possible.filter(|_| chance::once_in(2)).collect();
@@ -73,6 +85,10 @@ pub struct Faults {
     /// The only broker whose power or disks may fail. Records are acknowledged once two brokers have them in the page
     /// cache, so they would be lost if both lost power.
     pub weak: HostId,
+    /// Whether voters change by new disks, or by removals.
+    pub replaces_disks_of_voters: bool,
+    /// Held during a change of the voters.
+    pub changing_voters: tokio::sync::Mutex<()>,
 }
 
 fn any(nodes: &[HostId]) -> HostId {
@@ -106,11 +122,7 @@ impl Faults {
 
     async fn one(&self, kind: Kind) {
         let any_node = any(nodes());
-        let may_fail = if is_alone() {
-            self.weak
-        } else {
-            any(&[self.weak, CONTROLLER])
-        };
+        let may_fail = any(&[&[self.weak], controllers::separate()].concat());
         match kind {
             Kind::Death => self.die(any_node).await,
             Kind::DeathWithinAChange => self.die_within_a_change(any_node),
@@ -121,6 +133,8 @@ impl Faults {
             Kind::Cut => self.cut().await,
             Kind::ReturnAlone => self.come_back_alone().await,
             Kind::Damage => self.damage(self.weak).await,
+            Kind::ControllersLosePower => self.controllers_lose_power().await,
+            Kind::ChangedVoters => self.change_voters().await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
             Kind::FailedDir => self.fail_dir(self.weak).await.expect("the folders of a log dir"),
             Kind::ChangedDisk => self.change_disk(self.weak).await.expect("the folders of a log dir"),
@@ -298,6 +312,41 @@ impl Faults {
         self.history.note(format_args!("{node} loses power"));
         self.cluster.lose_power(node).await;
         self.back(node).await;
+    }
+
+    /// Most controllers lose power at the same moment, often all of them.
+    async fn controllers_lose_power(&self) {
+        let hit = Vec::from_iter(controllers::separate().iter().filter(|_| !chance::once_in(5)));
+        for node in &hit {
+            self.cluster.lose_power(**node).await;
+        }
+        for node in hit {
+            sleep(up_to(1_500)).await;
+            self.cluster.start(*node);
+        }
+    }
+
+    /// Removes a voter, or replaces its disk.
+    async fn change_voters(&self) {
+        let Ok(_changing) = self.changing_voters.try_lock() else {
+            return;
+        };
+        let membership = Membership {
+            cluster: self.cluster.clone(),
+            history: self.history.clone(),
+        };
+        let all_are_voters = async || timeout(Duration::from_secs(20), membership.await_all()).await.is_ok();
+        if !all_are_voters().await {
+            return;
+        }
+        let node = any(controllers::separate());
+        // Never both in one run. A broker may go on forwarding a removal for a minute, and with a lost disk that could
+        // cost the majority.
+        if self.replaces_disks_of_voters {
+            membership.replace_disk(node).await;
+        } else {
+            membership.remove(node).await;
+        }
     }
 
     async fn stop_cleanly(&self, node: HostId) {

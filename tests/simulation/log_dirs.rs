@@ -37,7 +37,7 @@ pub fn of_host(node: HostId) -> PathBuf {
 
 /// All log dirs of a node, whatever the state of their disks.
 pub fn all(node: HostId) -> Vec<PathBuf> {
-    if node == CONTROLLER || !are_several() {
+    if node >= CONTROLLER || !are_several() {
         return vec![of_host(node)];
     }
     // AlterReplicaLogDirs needs absolute paths, and these are the same in every run.

@@ -1,4 +1,4 @@
-//! Simulates whole clusters from a seed: a controller, three brokers and their clients run on one thread, while hosts
+//! Simulates whole clusters from a seed: up to five controllers, three brokers and their clients run on one thread, while hosts
 //! crash, lose power, pause and lose their connections.
 //!
 //!     cargo test --features simulation --test simulation                     # the usual number of seeds
@@ -14,6 +14,7 @@ mod again;
 mod client;
 mod cluster;
 mod committers;
+mod controllers;
 mod damage;
 mod faults;
 mod history;

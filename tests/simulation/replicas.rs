@@ -1,6 +1,7 @@
 //! Compares the files of all replicas of a partition, once every broker has stopped.
 
-use crate::cluster::brokers;
+use crate::cluster::{brokers, nodes};
+use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
 use ottla_base::record::batch::batches;
@@ -153,6 +154,20 @@ pub fn compare(folder: &str, is_compacted: bool, history: &History) {
             if let Some(what) = difference(content, other, is_compacted) {
                 history.wrong(format_args!("{folder} of {first} and {node} differ: {what}"));
             }
+        }
+    }
+}
+
+/// Checks that no two nodes have different records at the same offset of the metadata log. All must follow one leader.
+pub fn compare_metadata(history: &History) {
+    let mut known = BTreeMap::new();
+    for node in nodes() {
+        let records = content_of(&controllers::folder(*node)).map(|content| content.records);
+        let mut records = records.unwrap_or_default().into_iter();
+        if let Some((offset, _)) = records.find(|(offset, hash)| known.entry(*offset).or_insert(*hash) != hash) {
+            history.wrong(format_args!(
+                "the metadata log of {node} differs from another one at offset {offset}"
+            ));
         }
     }
 }

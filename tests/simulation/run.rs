@@ -2,8 +2,10 @@
 
 use crate::admins::Admin;
 use crate::again::Recreator;
-use crate::cluster::{CLIENTS, CONTROLLER, Cluster, Shape, brokers, is_alone, losses, nodes};
+use crate::cluster::{CLIENTS, Cluster, Shape, brokers, is_alone, losses, nodes};
 use crate::committers::Committer;
+use crate::controllers;
+use crate::controllers::{Membership, Voters};
 use crate::faults::Faults;
 use crate::history::History;
 use crate::log_dirs;
@@ -55,16 +57,7 @@ static PANICKED: AtomicBool = AtomicBool::new(false);
 
 pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     chance::begin(seed);
-    // Every fifth seed simulates a single node.
-    let by_seed = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
-    story.map_or(by_seed, |story| story.shape).choose();
-    // In every third seed, brokers have two or three log dirs.
-    let by_seed = match seed % 6 {
-        0 => 2,
-        3 => 3,
-        _ => 1,
-    };
-    log_dirs::choose(story.map_or(by_seed, |story| story.log_dirs));
+    choose_layout(seed, story);
     std::thread::spawn(|| {
         std::thread::sleep(LONGEST);
         println!("it does not come to an end");
@@ -112,6 +105,27 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+fn choose_layout(seed: u64, story: Option<&Story>) {
+    // Every fifth seed simulates a single node.
+    let by_seed = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
+    story.map_or(by_seed, |story| story.shape).choose();
+    // In every third seed, brokers have two or three log dirs.
+    let by_seed = match seed % 6 {
+        0 => 2,
+        3 => 3,
+        _ => 1,
+    };
+    log_dirs::choose(story.map_or(by_seed, |story| story.log_dirs));
+    let voters = match seed % 7 {
+        _ if story.is_some() || is_alone() => Voters::One,
+        0 | 1 => Voters::One,
+        2 | 3 => Voters::Three,
+        4 | 5 => Voters::Combined,
+        _ => Voters::Five,
+    };
+    voters.choose();
+}
+
 /// Uses memory if the system has `/dev/shm`, because a simulated disk needs no real one.
 fn folder(seed: u64) -> PathBuf {
     let memory = Path::new("/dev/shm");
@@ -140,10 +154,13 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
     let disks = tokio::spawn(write_back(cluster.clone()));
+    let leaders = tokio::spawn(controllers::watch_leaders(history.clone()));
     let faults = Faults {
         cluster: cluster.clone(),
         history: history.clone(),
         weak: brokers()[chance::below(brokers().len() as u64) as usize],
+        replaces_disks_of_voters: chance::once_in(2),
+        changing_voters: tokio::sync::Mutex::default(),
     };
     faults.rage(RAGE).await;
     history.note("all is well again");
@@ -165,15 +182,26 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
             history.waited_for(format_args!("the log dirs of {node} do not come to rest"));
         }
     }
-    supervisor.abort();
-    disks.abort();
-    for node in brokers() {
+    check_quorum(&cluster, &history).await;
+    [supervisor, disks, leaders].iter().for_each(|task| task.abort());
+    for node in nodes() {
         cluster.stop(*node).await;
     }
     if !is_alone() {
-        cluster.stop(CONTROLLER).await;
         compare(&history);
     }
+}
+
+/// Checks that every controller is a voter again, and that the metadata logs of all nodes agree.
+async fn check_quorum(cluster: &Arc<Cluster>, history: &Arc<History>) {
+    let membership = Membership {
+        cluster: cluster.clone(),
+        history: history.clone(),
+    };
+    if Voters::of_this_run().can_change() && timeout(PATIENCE, membership.await_all()).await.is_err() {
+        history.waited_for(format_args!("some controllers do not become voters again"));
+    }
+    replicas::compare_metadata(history);
 }
 
 /// All clients, and the names of those that have not finished.
@@ -220,6 +248,10 @@ impl Clients {
             let reader = keep_reading(partition, history.clone(), stopping.clone());
             clients.add(format!("reader of {partition}"), reader);
         }
+        clients.add(
+            "decider".into(),
+            controllers::keep_deciding(history.clone(), stopping.clone()),
+        );
         clients.add("admin".into(), Admin::new(history.clone()).run(stopping.clone()));
         clients.add(
             "recreator".into(),
@@ -303,6 +335,10 @@ async fn supervise(cluster: Arc<Cluster>, history: Arc<History>) {
     loop {
         for (node, why) in cluster.restart_ended().await {
             history.note(format_args!("{node} had ended: {why}"));
+            // The next start would truncate its log, and hide that the quorum has lost committed records.
+            if why.contains("was committed") {
+                history.wrong(format_args!("{node} had ended: {why}"));
+            }
         }
         sleep(Duration::from_millis(500)).await;
     }

@@ -216,7 +216,10 @@ fn open_log(
     // The snapshot was fetched from the leader, but the log was not replaced yet. Its records may never have been
     // committed, so the log starts anew after the snapshot.
     let is_older = |epoch: Option<LeaderEpoch>| epoch.zip(latest).is_some_and(|(epoch, id)| epoch < id.epoch);
-    let overtaken = is_older(log.latest_epoch()) || [from - 1, from].into_iter().any(|offset| is_older(log.epoch_at(offset)));
+    let overtaken = is_older(log.latest_epoch())
+        || [from - 1, from]
+            .into_iter()
+            .any(|offset| is_older(log.epoch_at(offset)));
     if log.end_offset() < from || overtaken {
         let begun = log.truncate_fully_and_start_at(from, now);
         begun.map_err(|error| StoreError::new("cannot begin the metadata log", error.message))?;
