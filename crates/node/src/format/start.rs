@@ -73,7 +73,8 @@ fn format_all(
 ) -> Result<String, FormatError> {
     let names = found.empty.join(", ");
     // Only a node that is a cluster by itself may choose the cluster id.
-    if !(config.roles.broker && config.roles.controller) {
+    let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1;
+    if !(config.roles.broker && config.roles.controller) || has_other_controllers {
         return Err(FormatError(format!(
             "No readable meta.properties files found. No `meta.properties` found in {names} (have you run `ottla storage \
              format` to format the directory?)"
@@ -251,6 +252,25 @@ mod tests {
         }
         assert_eq!(run(&[], &[&one]), Ok(None), "it was taken out of log.dirs");
         assert!(run(&[], &[&one, &two]).is_ok(), "and added as a new one");
+    }
+
+    #[test]
+    fn one_of_several_controllers_does_not_begin_a_cluster_of_its_own() {
+        for quorum in [
+            ("controller.quorum.bootstrap.servers", "a:1,b:1,c:1"),
+            ("controller.quorum.voters", "1@a:1,2@b:1,3@c:1"),
+        ] {
+            let folder = Scratch::make().unwrap();
+            let lines = [
+                ("process.roles", "broker,controller"),
+                ("node.id", "2"),
+                ("listeners", "PLAINTEXT://b:2,C://b:1"),
+                ("controller.listener.names", "C"),
+                quorum,
+            ];
+            let refused = run(&lines, &[&folder.path().join("data")]);
+            assert!(refused.is_err_and(|line| line.starts_with("No readable meta.properties files found.")));
+        }
     }
 
     #[test]
