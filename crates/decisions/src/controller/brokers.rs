@@ -99,7 +99,9 @@ impl Controller {
                 (now, i64::from(self.config().broker_session_timeout_ms())),
             )
         };
-        if !holds_lock && amended.is_none() && before.is_some_and(|before| session(before)) {
+        // Only the successor of a process knows its epoch, from the log dirs. Kafka 4.3.1 lets it wait all the same.
+        let has_left = |broker: &Broker| broker.fenced && broker.epoch == request.previous_broker_epoch;
+        if !holds_lock && amended.is_none() && before.is_some_and(|before| session(before) && !has_left(before)) {
             let message = "Another broker is registered with that broker id. If the broker was recently restarted \
                            this should self-resolve once the heartbeat manager expires the broker's session.";
             return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, message));
@@ -696,6 +698,16 @@ mod tests {
         assert!(world.start(0, -1, true).is_ok());
         world.now = world.now + 9_001;
         assert!(world.start(0, -1, false).is_ok(), "its session is over");
+    }
+
+    #[test]
+    fn a_broker_that_has_shut_down_cleanly_registers_again_at_once() {
+        let mut world = World::with_brokers(1);
+        let epoch = world.epoch(0);
+        assert!(world.start(0, epoch, false).is_err(), "it still runs");
+        assert!(world.beat(0, false, true).should_shut_down);
+        assert!(world.start(0, -1, false).is_err(), "it has other log dirs");
+        assert!(world.start(0, epoch, false).is_ok());
     }
 
     #[test]
