@@ -191,22 +191,10 @@ impl Node {
         let joining = async {
             let listen = Listening::start(of_controller, &services, open_files.connections);
             let follow = follow_metadata(&services, timing.register_until, lacks_keys);
-            // The controller's listener opens before the broker starts, because other brokers need the controller even
-            // if the logs of this broker take long to open. An election needs it even earlier.
-            let (listening, (mut observing, fetchers)) = if config.roles.controller && !quorum.handle().is_only_voter()
-            {
-                (listen.await, follow.await?)
-            } else {
-                let following = follow.await?;
-                (listen.await, following)
-            };
+            let (listening, (mut observing, fetchers)) = join_quorum(&services, listen, follow, as_controller).await?;
             let config = services.metadata.config();
             let sockets = sockets::follow(of_broker, &config);
-            let announcement = if config.roles.broker {
-                Announcement::new(&config, &sockets, startup_lines)
-            } else {
-                as_controller
-            };
+            let announcement = Announcement::new(&config, &sockets, startup_lines);
             let own = monitoring_listener::own_address(&config, &sockets);
             let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request).transpose()?;
@@ -217,7 +205,9 @@ impl Node {
             };
             listening.serve_clients(sockets).await;
             watching.iter().for_each(|watching| watching.is_open(true));
-            announcement.say(services.process.clock.now());
+            if config.roles.broker {
+                announcement.say(services.process.clock.now());
+            }
             Ok((listening, watching, broker, observing, fetchers))
         };
         // The metadata log is watched meanwhile: if it failed, `joining` would wait forever.
@@ -461,6 +451,34 @@ async fn follow_metadata(
         register_controller(services, &config).await;
     }
     Ok((observing, fetchers))
+}
+
+/// Opens the controller's listeners (`listen`) and loads the metadata (`follow`), in the order that the quorum needs. Both
+/// happen before the broker starts, because other brokers need the controller even if this broker's logs take long to open.
+async fn join_quorum<T>(
+    services: &Services,
+    listen: impl Future<Output = Listening>,
+    follow: impl Future<Output = Result<T, Failure>>,
+    as_controller: Announcement,
+) -> Result<(Listening, T), Failure> {
+    let roles = services.metadata.config().roles;
+    let announce = || {
+        if !roles.broker {
+            as_controller.say(services.process.clock.now());
+        }
+    };
+    if roles.controller && !services.controller.quorum.is_only_voter() {
+        // The election needs the listeners. Like Kafka's, a controller counts as started before it, so that a script can
+        // start the next one.
+        let listening = listen.await;
+        announce();
+        Ok((listening, follow.await?))
+    } else {
+        let following = follow.await?;
+        let listening = listen.await;
+        announce();
+        Ok((listening, following))
+    }
 }
 
 fn process(clock: SharedClock, logging: Logging) -> Process {

@@ -466,7 +466,10 @@ fn begin_within<'a>(
         && services.metadata.published.applied() < 0
         && !authorizer.super_users.contains(&peer.principal.to_string())
     {
-        return Err(close("only super users are served until the ACLs are loaded".into()));
+        let principal = &peer.principal;
+        return Err(close(format!(
+            "the ACLs are not loaded yet, and {principal} is not in super.users, as all controllers must be"
+        )));
     }
     let cx = Context {
         access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, services.metadata.image(), peer, name))),
