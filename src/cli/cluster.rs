@@ -2,7 +2,7 @@
 //!
 //! This file only reads the options. The cluster itself is run by `local_cluster`.
 
-use crate::local_cluster::{ClusterOptions, MOST_BROKERS};
+use crate::local_cluster::{ClusterOptions, MOST_BROKERS, MOST_CONTROLLERS};
 use clap::{Arg, ArgMatches, Command};
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ const ABOUT: &str = "Starts several brokers on this machine, to try what happens
 const MORE: &str = "Starts a controller and some brokers on this machine, to try what happens when one of them fails.
 
 Each is a process of its own. While they run, standard input takes commands, a line each: kill, restart, pause, resume, isolate and heal
-with a broker's number, status, help, quit. Topics get three replicas, of which two must be in sync.
+with a node's number, status, help, quit. Topics get three replicas, of which two must be in sync.
 
 With one of its commands, as in `ottla cluster cluster-id`, this is Kafka's kafka-cluster.";
 
@@ -27,7 +27,12 @@ pub fn command() -> Command {
         .arg(
             number("brokers", "3")
                 .value_parser(clap::value_parser!(u16).range(1..=i64::from(MOST_BROKERS)))
-                .help("How many"),
+                .help("How many brokers"),
+        )
+        .arg(
+            number("controllers", "1")
+                .value_parser(clap::value_parser!(u16).range(1..=i64::from(MOST_CONTROLLERS)))
+                .help("How many controllers. Their numbers begin with 100. Of three, one may fail"),
         )
         .arg(
             number("port", "9092")
@@ -50,6 +55,7 @@ pub fn wishes(matches: &ArgMatches) -> Result<ClusterOptions, String> {
     let number = |name| matches.get_one(name).copied().unwrap_or_default();
     Ok(ClusterOptions {
         brokers: number("brokers"),
+        controllers: number("controllers"),
         port: number("port"),
         folder: matches.get_one::<PathBuf>("dir").cloned().unwrap_or_default(),
         overrides: super::start::overridden(matches)?,

@@ -1,4 +1,4 @@
-//! `ottla cluster`: runs a controller and some brokers on this machine, to see how clients react when one of them
+//! `ottla cluster`: runs controllers and brokers on this machine, to see how clients react when one of them
 //! fails.
 //!
 //! Each node is a process that runs this same program, so `kill` causes a real crash. Simulated hosts
@@ -13,7 +13,7 @@ mod links;
 mod node;
 
 use crate::local_cluster::commands::{Act, Command};
-use crate::local_cluster::links::Links;
+use crate::local_cluster::links::{Door, HOST, Links};
 use crate::local_cluster::node::Node;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::system;
@@ -26,12 +26,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Node id of the controller.
+/// Node id of the first controller.
 const CONTROLLER: NodeId = 100;
-/// Maximum number of brokers. Their ids start at 1 and must stay below the controller's.
+/// Maximum number of controllers.
+pub(crate) const MOST_CONTROLLERS: u16 = 9;
+/// Maximum number of brokers. Their ids start at 1 and must stay below those of the controllers.
 pub(crate) const MOST_BROKERS: u16 = 99;
 
-/// Time limit for a clean stop of all brokers, and then of the controller.
+/// Time limit for a clean stop of all brokers, and then of the controllers.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Time limit for stopping a single node before a restart. A broker may first wait until others lead its partitions.
 const PATIENCE_WITH_ONE: Duration = Duration::from_secs(10);
@@ -40,6 +42,7 @@ const PATIENCE_WITH_ONE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     pub brokers: u16,
+    pub controllers: u16,
     /// Port of the first broker; the next brokers use the ports after it. With 0, the operating system chooses all
     /// ports.
     pub port: u16,
@@ -70,24 +73,32 @@ pub fn run(wishes: ClusterOptions) -> Result<(), String> {
 
 /// The running cluster.
 struct Cluster {
-    /// The brokers, then the controller.
+    /// The brokers, then the controllers.
     nodes: Vec<Node>,
     links: Links,
 }
 
 /// Configuration that all nodes share. Topics get three replicas, or as many as there are brokers, and one replica may
 /// be out of sync unless it is the only one.
-fn common(brokers: u16, controller_port: u16) -> Properties {
+fn common(brokers: u16, controllers: &[(NodeId, Door)]) -> Properties {
     let replicas = brokers.min(3).to_string();
     let in_sync = brokers.min(3).saturating_sub(1).max(1).to_string();
-    let controller = format!("{}:{controller_port}", links::HOST);
+    let (quorum, addresses) = if let [(_, door)] = controllers {
+        ("controller.quorum.bootstrap.servers", format!("{HOST}:{}", door.port))
+    } else {
+        // The quorum is static, because a dynamic one would remember the ports of an earlier run.
+        let voters = controllers
+            .iter()
+            .map(|(id, door)| format!("{id}@{HOST}:{}", door.port));
+        ("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))
+    };
     let common = [
         ("controller.listener.names", "CONTROLLER"),
         (
             "listener.security.protocol.map",
             "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,NODES:PLAINTEXT",
         ),
-        ("controller.quorum.bootstrap.servers", &controller),
+        (quorum, &addresses),
         ("default.replication.factor", &replicas),
         ("min.insync.replicas", &in_sync),
         ("offsets.topic.replication.factor", &replicas),
@@ -100,18 +111,42 @@ fn common(brokers: u16, controller_port: u16) -> Properties {
     common.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }
 
+/// Name of a controller's log dir.
+fn folder_of_controller(id: NodeId) -> String {
+    match id {
+        CONTROLLER => "controller".to_owned(),
+        _ => format!("controller-{id}"),
+    }
+}
+
+/// Refuses a folder that was used with another number of controllers. Empty controllers could outvote those that have
+/// the metadata.
+fn check_controllers(wishes: &ClusterOptions) -> Result<(), String> {
+    let exists = |id: &NodeId| wishes.folder.join(folder_of_controller(*id)).exists();
+    let before = (CONTROLLER..).take(MOST_CONTROLLERS.into()).filter(exists).last();
+    match before.map(|last| last - CONTROLLER + 1) {
+        Some(before) if before != NodeId::from(wishes.controllers) => Err(format!(
+            "{} was used with --controllers {before}; give the same number, or another --dir",
+            wishes.folder.display()
+        )),
+        _ => Ok(()),
+    }
+}
+
 impl Cluster {
     /// Sets up the nodes, and formats log dirs that are not formatted yet.
     async fn prepare(wishes: ClusterOptions) -> Result<Cluster, String> {
+        check_controllers(&wishes)?;
         let links = Links::default();
         let door = |id| {
             links
                 .door_of(id)
                 .map_err(|error| format!("no port for node {id}: {error}"))
         };
-        // The controller's proxy comes first, because its port is part of every node's configuration.
-        let controller = door(CONTROLLER)?;
-        let common = common(wishes.brokers, controller.port);
+        // The controllers' proxies come first, because their ports are part of every node's configuration.
+        let ids = (CONTROLLER..).take(wishes.controllers.into());
+        let controllers = ids.map(|id| Ok((id, door(id)?))).collect::<Result<Vec<_>, String>>()?;
+        let common = common(wishes.brokers, &controllers);
         let node = |id, port, door, name: &str| {
             let data = wishes.folder.join(name);
             let mut given = common.clone();
@@ -124,7 +159,9 @@ impl Cluster {
             let port = if wishes.port == 0 { 0 } else { wishes.port + number };
             nodes.push(node(id, Some(port), door(id)?, &id.to_string()));
         }
-        nodes.push(node(CONTROLLER, None, controller, "controller"));
+        for (id, door) in controllers {
+            nodes.push(node(id, None, door, &folder_of_controller(id)));
+        }
         format_all(&wishes.folder, &nodes).await?;
         Ok(Cluster { nodes, links })
     }
@@ -135,7 +172,7 @@ impl Cluster {
         for (place, node) in self.nodes.iter_mut().enumerate() {
             let process = node.start();
             let process = process.map_err(|error| format!("{} cannot be started: {error}", node.name()))?;
-            // Wait for all nodes at the same time, because no broker serves before the controller does.
+            // Wait for all nodes at the same time, because no broker serves before the controllers do.
             starting.spawn(async move { (place, process.serves().await) });
         }
         while let Some(started) = starting.join_next().await {
@@ -182,6 +219,11 @@ impl Cluster {
         }
     }
 
+    /// The number of brokers.
+    fn brokers(&self) -> usize {
+        self.nodes.partition_point(|node| node.id < CONTROLLER)
+    }
+
     fn status(&mut self) -> String {
         let links = &self.links;
         let states = self.nodes.iter_mut().map(|node| {
@@ -198,10 +240,14 @@ impl Cluster {
 
     /// Carries out a command for one node, and tells the user the result.
     async fn act(&mut self, id: NodeId, act: Act) {
-        let brokers = self.nodes.len() - 1;
+        let brokers = self.brokers();
+        let controllers = match self.nodes.last().map(|last| last.id) {
+            Some(last) if last > CONTROLLER => format!("controllers are {CONTROLLER} to {last}"),
+            _ => format!("the controller is {CONTROLLER}"),
+        };
         let Some(node) = self.nodes.iter_mut().find(|node| node.id == id) else {
             return announce(format!(
-                "There is no node {id}: brokers are 1 to {brokers}, the controller is {CONTROLLER}"
+                "There is no node {id}: brokers are 1 to {brokers}, {controllers}"
             ));
         };
         let name = node.name();
@@ -230,11 +276,10 @@ impl Cluster {
     async fn stop(&mut self) {
         // An isolated broker could not reach the controller to shut down cleanly.
         self.nodes.iter().for_each(|node| self.links.heal(node.id));
-        let Some((controller, brokers)) = self.nodes.split_last_mut() else {
-            return;
-        };
+        let brokers = self.brokers();
+        let (brokers, controllers) = self.nodes.split_at_mut(brokers);
         stop(brokers, PATIENCE).await;
-        stop(std::slice::from_mut(controller), PATIENCE).await;
+        stop(controllers, PATIENCE).await;
     }
 }
 
@@ -287,7 +332,7 @@ fn input() -> Result<mpsc::Receiver<String>, String> {
 /// Formats all nodes in parallel, because each waits for the disk.
 async fn format_all(folder: &Path, nodes: &[Node]) -> Result<(), String> {
     // If the folder was used before, keep its cluster id, so that brokers that are added now join the same cluster.
-    let known = folders::look([folder.join("controller").display().to_string()].iter());
+    let known = folders::look([folder.join(folder_of_controller(CONTROLLER)).display().to_string()].iter());
     let known = known.formatted.into_values().next();
     let cluster_id = known.map_or_else(
         || World::with(|world| world.fresh_id().to_string()),

@@ -18,10 +18,10 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
-/// A broker or the controller. Its process may be stopped and started again.
+/// A broker or a controller. Its process may be stopped and started again.
 pub struct Node {
     pub id: NodeId,
-    /// Port for clients; `None` for the controller. With 0, the operating system chooses.
+    /// Port for clients; `None` for a controller. With 0, the operating system chooses.
     pub port: Option<u16>,
     /// The log dir, the settings that all nodes share, and the user's overrides. They win over the node's own settings.
     given: Properties,
@@ -61,6 +61,7 @@ impl Node {
     pub fn name(&self) -> String {
         match self.port {
             Some(_) => format!("Broker {}", self.id),
+            None if self.given.contains_key("controller.quorum.voters") => format!("Controller {}", self.id),
             None => format!("The controller, {},", self.id),
         }
     }

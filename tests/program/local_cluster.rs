@@ -5,6 +5,7 @@ use crate::support::client::Client;
 use crate::support::cluster::PATIENCE;
 use crate::support::log::{batch, read_all};
 use ottla_base::record::build::BatchSpec;
+use ottla_base::types::ErrorCode;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreateTopicsResponse;
 use ottla_schema::metadata_response::MetadataResponsePartition;
@@ -25,9 +26,22 @@ struct Running {
 
 impl Running {
     fn start() -> Running {
+        Running::with_controllers("1")
+    }
+
+    fn with_controllers(count: &str) -> Running {
         let folder = TestFolder::make();
         let mut process = Command::new(env!("CARGO_BIN_EXE_ottla"))
-            .args(["cluster", "--brokers", "3", "--port", "0", "--dir"])
+            .args([
+                "cluster",
+                "--brokers",
+                "3",
+                "--controllers",
+                count,
+                "--port",
+                "0",
+                "--dir",
+            ])
             .arg(folder.join("cluster"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -73,7 +87,7 @@ impl Running {
     /// Waits until no node locks its folder any more.
     fn until_gone(&self) {
         let until = Instant::now() + PATIENCE;
-        for node in ["1", "2", "3", "controller"] {
+        for node in ["1", "2", "3", "controller", "controller-101", "controller-102"] {
             let lock = self.folder.join("cluster").join(node).join(".lock");
             // A node that stops cleanly removes its lock file.
             while File::open(&lock).is_ok_and(|lock| lock.try_lock().is_err()) {
@@ -159,6 +173,36 @@ fn writes_go_on_when_a_leader_is_killed_and_it_catches_up_afterwards() {
     assert_eq!(read_all(&mut cluster.client(last), "t", 0).unwrap().end, 3);
     writeln!(cluster.input.as_mut().unwrap(), "quit").unwrap();
     assert!(cluster.process.wait().unwrap().success());
+}
+
+#[test]
+fn each_of_three_controllers_may_fail_and_no_topic_is_lost() {
+    let mut cluster = Running::with_controllers("3");
+    let mut client = cluster.client(1);
+    let mut created = Vec::new();
+    for (fault, has_failed, cure, is_back) in [
+        ("kill", "is dead", "restart", "runs again"),
+        ("pause", "is paused", "resume", "goes on"),
+    ] {
+        for id in 100..103 {
+            cluster.tell(&format!("{fault} {id}"), &format!("Controller {id} {has_failed}"));
+            let name = format!("{fault}-{id}");
+            let until = Instant::now() + PATIENCE;
+            // An attempt during the election may have been carried out although it failed.
+            let done = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
+            while !done.contains(&client.create_topic(&name, 1, &[]).unwrap()) {
+                assert!(Instant::now() < until, "{name} is not created");
+            }
+            created.push(name);
+            cluster.tell(&format!("{cure} {id}"), &format!("Controller {id} {is_back}"));
+        }
+    }
+    for broker in 1..=3 {
+        let has_all = cluster
+            .client(broker)
+            .metadata_when(|metadata| metadata.topics.len() == created.len());
+        has_all.unwrap();
+    }
 }
 
 #[test]
