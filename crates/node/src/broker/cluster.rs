@@ -7,11 +7,13 @@ use crate::broker::{Failure, random};
 use crate::quorum::metadata_files::StoreSettings;
 use crate::quorum::metadata_store::{MetadataStore, Opened};
 use crate::quorum::replica::{Identity, Quorum};
+use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
+use ottla_base::types::NodeId;
 use ottla_decisions::metadata::VersionRange;
 
 /// Opens the metadata log and starts its replica. This reads files, so it must run on a blocking thread.
@@ -32,11 +34,33 @@ pub fn join(
         MetadataStore::open_or_discard
     };
     let opened = open(folders.metadata_place(), StoreSettings::new(config), clock.now());
-    let opened = opened.map_err(|error| failed(&error))?;
+    let opened = opened.and_then(|opened| {
+        if config.roles.controller && voters(&opened, config) != [config.node_id] {
+            opened.check_epochs()?;
+        }
+        Ok(opened)
+    });
+    let opened = opened.map_err(|error| failed(&with_advice(&error, config)))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
     }
     Ok(Quorum::start(opened, identity, config, clock.clone()))
+}
+
+/// The voters in the log, or else those in the configuration.
+fn voters(opened: &Opened, config: &BrokerConfig) -> Vec<NodeId> {
+    let configured = || config.voters.iter().map(|(id, _)| *id).collect();
+    opened.outline.voters().map_or_else(configured, |voters| voters.ids())
+}
+
+/// Adds the safe way back for one of several controllers. If the operator only deleted the log, the node would vote as if
+/// it had never had the records.
+fn with_advice(error: &StoreError, config: &BrokerConfig) -> String {
+    if error.is_damage() && config.quorum_addresses().len() > 1 {
+        format!("{error}; replace the folder with a copy of the active controller's, and do not just delete it")
+    } else {
+        error.to_string()
+    }
 }
 
 fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Identity {
@@ -68,8 +92,7 @@ fn check_voters(
     folders: &Folders,
     identity: &mut Identity,
 ) -> Result<(), Failure> {
-    let configured = || config.voters.iter().map(|(id, _)| *id).collect();
-    let voters = opened.outline.voters().map_or_else(configured, |voters| voters.ids());
+    let voters = voters(opened, config);
     let is_own = |server: &Address| {
         let is_local = ["localhost", "127.0.0.1"].contains(&server.host.as_str());
         identity

@@ -99,6 +99,33 @@ pub struct Opened {
     pub warnings: Vec<String>,
 }
 
+impl Opened {
+    /// Fails if the epoch of a batch is higher than it can be. The checksum of a batch does not cover its epoch. With one
+    /// flipped bit there, a voter that lacks committed records would win the next election.
+    pub fn check_epochs(&self) -> Result<(), StoreError> {
+        let files = &self.store.files;
+        let snapshot = files.latest_snapshot().unwrap_or(SnapshotId::FORMATTED);
+        // A node stores an epoch before it appends records of it.
+        let highest = self.state.as_ref().map_or(LeaderEpoch::MAX, |state| state.leader_epoch);
+        let mut previous = snapshot.epoch;
+        files.each_piece(snapshot.end_offset, files.log.end_offset(), |piece| {
+            batches(piece).try_for_each(|Batch { header, .. }| {
+                let (offset, epoch) = (header.base_offset, header.leader_epoch);
+                // Each epoch begins with the control record of its leader.
+                let is_possible = epoch <= highest && (epoch == previous || header.is_control());
+                previous = epoch;
+                let damaged = || {
+                    StoreError::damage(
+                        "the metadata log is damaged",
+                        format_args!("epoch {epoch} at offset {offset}"),
+                    )
+                };
+                is_possible.then_some(()).ok_or_else(damaged)
+            })
+        })
+    }
+}
+
 impl MetadataStore {
     /// Opens the log, or creates it. The records after the snapshot are not applied here, because this node does not
     /// know yet which of them are committed.

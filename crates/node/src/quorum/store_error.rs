@@ -41,7 +41,7 @@ impl StoreError {
     }
 
     /// Whether files are damaged. Another node may have good copies of them.
-    pub(super) fn is_damage(&self) -> bool {
+    pub(crate) fn is_damage(&self) -> bool {
         self.damage
     }
 }

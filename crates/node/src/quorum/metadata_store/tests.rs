@@ -2,7 +2,7 @@ use super::*;
 use crate::quorum::testing::{Folder, config};
 use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
-use ottla_base::record::control::{ControlType, control_batch, kraft_version};
+use ottla_base::record::control::{ControlType, control_batch, kraft_version, leader_change};
 use ottla_base::types::Uuid;
 use ottla_decisions::metadata::{MetadataVersion, feature};
 use ottla_decisions::raft::entries::data_batch;
@@ -324,5 +324,47 @@ fn unknown_metadata_records_cause_an_error() {
         store.write(&Write::Append(bytes), NOW).unwrap();
         let error = store.commit(1).unwrap_err();
         assert!(error.to_string().contains(says) && !error.is_damage(), "{error}");
+    }
+}
+
+#[test]
+fn an_epoch_that_a_flipped_bit_has_raised_is_noticed() {
+    for (case, stored, last_epoch, is_control, is_possible) in [
+        ("the same epoch", 3, 1, false, true),
+        ("a new leader", 3, 3, true, true),
+        ("a new epoch without a new leader", 3, 3, false, false),
+        ("an epoch that the node never knew", 3, 19, true, false),
+    ] {
+        let folder = Folder::formatted_for(Some(&[1, 2, 3]));
+        let store = open(&folder);
+        let begin_epoch = |leader_epoch| {
+            let spec = BatchSpec {
+                base_offset: store.end_offset(),
+                leader_epoch,
+                ..BatchSpec::default()
+            };
+            let batch = control_batch(spec, NOW, &[(ControlType::LeaderChange, leader_change(1, &[1], &[1]))]);
+            store.write(&Write::Append(batch), NOW).unwrap();
+        };
+        let state = QuorumState {
+            leader_id: 1,
+            leader_epoch: stored,
+            voted_id: -1,
+            voted_directory: Uuid::ZERO,
+            voters: None,
+        };
+        store.write(&Write::QuorumState(state), NOW).unwrap();
+        begin_epoch(1);
+        if is_control {
+            begin_epoch(last_epoch);
+        } else {
+            append(&store, last_epoch, &[level()]);
+        }
+        drop(store);
+        assert_eq!(
+            folder.open(EAGER).unwrap().check_epochs().is_ok(),
+            is_possible,
+            "{case}"
+        );
     }
 }
