@@ -162,17 +162,26 @@ struct Folder(TestFolder);
 
 impl Folder {
     fn follow(&self, servers: &[u16]) -> Quorum {
+        observe(
+            self.0.path(),
+            &Folder::config("broker", servers),
+            "cluster",
+            Uuid([7; 16]),
+        )
+    }
+
+    fn config(role: &str, servers: &[u16]) -> BrokerConfig {
+        let listener = if role == "broker" { "PLAINTEXT" } else { "CONTROLLER" };
         let servers: Vec<_> = servers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let own = [
             ("node.id", "7"),
-            ("process.roles", "broker"),
+            ("process.roles", role),
             ("controller.listener.names", "CONTROLLER"),
-            ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+            ("listeners", &format!("{listener}://127.0.0.1:9092")),
             ("controller.quorum.bootstrap.servers", &servers.join(",")),
         ];
         let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let config = BrokerConfig::from_properties(&own.into()).unwrap();
-        observe(self.0.path(), &config, "cluster", Uuid([7; 16]))
+        BrokerConfig::from_properties(&own.into()).unwrap()
     }
 }
 
@@ -262,6 +271,24 @@ async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
     controller.change(|says| says.diverging = (1, 1));
     let failed = tokio::time::timeout(PATIENCE, wanted(log)).await.unwrap();
     assert!(failed.contains("everything below offset 2 was committed"), "{failed}");
+}
+
+#[tokio::test]
+async fn a_controller_keeps_committed_records_from_a_faulty_leader_also_after_a_restart() {
+    let folder = TestFolder::make();
+    let leader = Controller::start((1, 1)).await;
+    leader.change(|says| (says.batches, says.high_watermark) = (vec![batch(0, 1), batch(1, 1)], 2));
+    let config = Folder::config("controller", &[leader.port]);
+    let log = observe(folder.path(), &config, "cluster", Uuid([7; 16]));
+    committed(&log, 2).await;
+    leader.change(|says| says.diverging = (1, 1));
+    tokio::time::timeout(PATIENCE, log.handle().failed()).await.unwrap();
+    drop(log);
+    let place = LogLocation::alone(folder.join("__cluster_metadata-0"), "__cluster_metadata", 0, Uuid::ONE);
+    let refused = MetadataStore::open(place, StoreSettings::new(&config), 0)
+        .map(drop)
+        .unwrap_err();
+    assert!(refused.to_string().contains("was committed"), "{refused}");
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
 use ottla_disk::log::{LogLocation, ReadError};
+use ottla_disk::storage::replace::replace;
 use ottla_schema::file_range::FileRange;
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -130,6 +131,14 @@ impl MetadataStore {
     /// Opens the log, or creates it. The records after the snapshot are not applied here, because this node does not
     /// know yet which of them are committed.
     pub fn open(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Opened, StoreError> {
+        let conflict = place.folder.join(snapshots::CONFLICT);
+        if let Ok(reason) = std::fs::read_to_string(&conflict) {
+            return Err(StoreError::of(format!(
+                "{reason}. That controller has probably lost records. Give it a copy of this log, or give up the records \
+                 here; then delete {}",
+                conflict.display()
+            )));
+        }
         let loaded = Loaded::open(place, settings, now)?;
         let outline = loaded.outline()?;
         let state = snapshots::read_quorum_state(loaded.files.folder())?;
@@ -215,6 +224,15 @@ impl MetadataStore {
             flushed.map_err(|error| StoreError::new("cannot flush metadata", error.message))?;
         }
         Ok(())
+    }
+
+    /// Keeps the log from being opened again. After a restart the node would not know which records were committed, and
+    /// would truncate them as the leader demands.
+    pub fn note_conflict(&self, reason: &str) {
+        let file = self.files.folder().join(snapshots::CONFLICT);
+        if let Err(error) = replace(&file, reason.as_bytes(), true) {
+            tracing::error!("{} cannot be written: {error}", file.display());
+        }
     }
 
     /// Makes the name of `quorum-state` durable. A killed process may have renamed the file without a flush.

@@ -245,6 +245,10 @@ impl Shared {
             Err(fatal) => {
                 core.has_ended = true;
                 drop(core);
+                // The node ends now, so it does no harm that this blocks.
+                if self.config.roles.controller {
+                    self.store.note_conflict(&fatal.to_string());
+                }
                 self.fail(StoreError::new("the metadata log cannot go on", fatal));
             }
         }

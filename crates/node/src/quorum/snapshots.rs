@@ -22,6 +22,8 @@ const QUORUM_STATE: &str = "quorum-state";
 /// The file with the first records of a new cluster. It is in the log dir itself, not in the folder of the metadata
 /// log.
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
+/// Exists if a leader has asked this controller to give up committed records. It has the reason as text.
+pub const CONFLICT: &str = ".ottla_conflict";
 /// Larger files are refused. None of these files ever comes close to this size.
 const LARGEST_FILE: u64 = 1 << 31;
 
