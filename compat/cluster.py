@@ -13,7 +13,7 @@ class Process:
 
     def __init__(self, cluster, number, kind):
         self.cluster, self.number, self.kind, self.port = cluster, number, kind, free_ports()
-        self.role = "controller" if number == CONTROLLER else "broker"
+        self.role = "controller" if number >= CONTROLLER else "broker"
         self.name, self.address = f"{kind} {self.role} {number}", f"127.0.0.1:{self.port}"
         self.home = cluster.folder / f"node-{number}"
         self.data, self.file, self.process = self.home / "data", self.home / "server.properties", None
@@ -25,8 +25,7 @@ class Process:
             f"process.roles={self.role}", f"node.id={self.number}", "controller.listener.names=CONTROLLER", f"log.dirs={self.data}",
             f"listeners={listener}://{self.address}", *self.advertised(), "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
             self.cluster.quorum(), *self.cluster.properties(self)]) + "\n")
-        options = ["--standalone"] if self.role == "controller" else ["--no-initial-controllers"]
-        options = [] if self.cluster.fixed else options
+        options = [] if self.cluster.fixed else self.voter_options()
         release = self.cluster.release[:3] if self.cluster.release else "4.3"
         options += ["--release-version", release]
         if self.role == "controller":
@@ -35,6 +34,9 @@ class Process:
         done = subprocess.run([self.cluster.ottla, "storage", "format", "-t", self.cluster.id, "-c", self.file, *options],
                               capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
+
+    def voter_options(self):
+        return ["--standalone"] if self.role == "controller" else ["--no-initial-controllers"]
 
     def advertised(self):
         """Brokers reach the controller through a link that can be cut."""
@@ -159,7 +161,8 @@ class Cluster:
             self.check(any(file.stat().st_size for folder in folders[0].values() for file in folder.glob("*.log")), f"{topic} has records")
 
     def close(self, keep):
-        self.link.close()
+        if self.link:
+            self.link.close()
         for process in self.processes:
             if process.process and process.process.poll() is None:
                 process.process.kill()
