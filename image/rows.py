@@ -339,10 +339,11 @@ ISOLATED = {"controller-1": CLUSTER | variables(NODE_ID="4", PROCESS_ROLES="cont
     f"kafka-{number}": broker(number, "broker", "4@controller-1:9093") for number in (1, 2, 3)}
 COMBINED = {f"kafka-{number}": broker(number, "broker,controller", "1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093",
                                       "PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://:9092") for number in (1, 2, 3)}
+COMBINED_BITNAMI = {name: {"KAFKA_KRAFT_CLUSTER_ID": "abcdefghijklmnopqrstuv"} | {
+    key.replace("KAFKA_", "KAFKA_CFG_"): value for key, value in given.items() if key not in ("CLUSTER_ID", "KAFKA_LOG_DIRS")} for name, given in COMBINED.items()}
 
 # Features that modules can use but Ottla does not support yet, and what is missing.
 TO_COME = {
     "node with zookeeper and a SCRAM user (kafka-configs --zookeeper)": "that option, which Kafka's own tool has no longer",
-    "compose files with three controllers": "a quorum of several of our controllers; scripts/test-image 'three controllers' tries them",
     "apache/kafka with KAFKA_JMX_PORT (the project's own image test)": "JMX",
 }
