@@ -121,7 +121,6 @@ impl Hanging {
 
     fn partitions_of(&self, open: &[Open]) -> impl Iterator<Item = Arc<Partition>> {
         open.iter()
-            .filter(|open| open.may_lack_marker)
             .filter_map(|open| self.replicas.get(open.topic_id, open.index))
     }
 
