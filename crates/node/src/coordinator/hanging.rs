@@ -19,6 +19,7 @@ use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::transaction::{Fate, Producer, Unended};
 use ottla_disk::log::ActiveProducer;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -29,7 +30,8 @@ use tracing::warn;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-/// Maximum time for which producers are blocked until all open transactions were checked.
+/// Maximum time for which producers are blocked until all open transactions were checked. A partition that cannot take
+/// a marker yet stays blocked for longer, but it would refuse their records anyway.
 const LONGEST_HOLD: Duration = Duration::from_secs(30);
 
 /// What the check for hanging transactions needs.
@@ -79,7 +81,7 @@ impl OpenTransactions {
         let held: Vec<Arc<Partition>> = self.hanging.partitions_of(&self.open).collect();
         let patience = async {
             sleep(LONGEST_HOLD).await;
-            self.hanging.release(&held);
+            self.hanging.release(held.iter().filter(|held| takes_markers(held)));
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -88,6 +90,10 @@ impl OpenTransactions {
             _ = stop.wait_for(|stopping| *stopping) => {}
         }
     }
+}
+
+fn takes_markers(partition: &Partition) -> bool {
+    partition.role().leads && partition.has_enough_in_sync()
 }
 
 impl Hanging {
@@ -125,8 +131,8 @@ impl Hanging {
     }
 
     /// Lets producers continue.
-    fn release(&self, held: &[Arc<Partition>]) {
-        held.iter().for_each(|partition| partition.hold_transactions(false));
+    fn release<'a>(&self, held: impl Iterator<Item = &'a Arc<Partition>>) {
+        held.for_each(|partition| partition.hold_transactions(false));
         self.transactions.hold_back(false);
     }
 
@@ -136,10 +142,15 @@ impl Hanging {
         let mut pause = FIRST_PAUSE;
         let (began, mut to_fence) = (Instant::now(), Vec::new());
         loop {
-            let (mut left, mut is_early) = (Vec::new(), false);
+            let (mut left, mut is_early, mut unwritable) = (Vec::new(), false, BTreeSet::new());
             for transaction in open {
+                let partition = self.replicas.get(transaction.topic_id, transaction.index);
+                let is_unwritable = partition.is_some_and(|partition| !takes_markers(&partition));
                 let look = self.look_at(&transaction).await;
                 is_early |= look == Look::TooEarly;
+                if look == Look::TooEarly && is_unwritable {
+                    unwritable.insert((transaction.topic_id, transaction.index));
+                }
                 match look {
                     Look::Over => {}
                     Look::Abandoned(producer) => to_fence.push(producer),
@@ -161,12 +172,17 @@ impl Hanging {
                 sleep(FIRST_PAUSE).await;
                 continue;
             }
-            self.release(held);
+            self.release(
+                held.iter()
+                    .filter(|held| !unwritable.contains(&(held.topic_id, held.index))),
+            );
             if open.is_empty() {
                 return may_take_long(|| held.iter().for_each(|partition| partition.markers_are_complete()));
             }
             sleep(pause).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
+            if unwritable.is_empty() {
+                pause = LONGEST_PAUSE.min(pause * 2);
+            }
         }
     }
 
