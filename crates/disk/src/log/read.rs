@@ -44,6 +44,14 @@ impl LogSlice {
         self.range.as_ref().map_or(0, |range| range.length)
     }
 
+    /// The base offset of the segment after the one that was read, if there is one.
+    pub fn next_segment(&self) -> Option<Offset> {
+        let (range, segments) = (self.range.as_ref()?, self.segments.as_ref()?);
+        let is_source = |segment: &Arc<Segment>| std::ptr::addr_eq(Arc::as_ptr(segment), Arc::as_ptr(&range.source));
+        let next = segments.get(segments.iter().position(is_source)? + 1)?;
+        Some(next.base_offset)
+    }
+
     /// The bytes themselves, for code inside the broker that needs the records.
     pub fn bytes(&self) -> io::Result<Bytes> {
         let Some(range) = &self.range else {

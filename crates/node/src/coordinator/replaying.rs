@@ -71,10 +71,12 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
         match log.read(next, CHUNK_BYTES, true, end) {
             Ok(slice) => {
                 let bytes = slice.bytes().map_err(|error| error.to_string())?;
+                // The checksum does not cover offsets. A flipped bit in one must not make the replay skip segments.
+                let limit = slice.next_segment().unwrap_or(end);
                 // Nothing after a damaged batch is used, because its length may be wrong.
                 for batch in batches(&bytes).take_while(Batch::is_intact) {
                     show(partition, &batch, &mut apply);
-                    next = batch.header.last_offset() + 1;
+                    next = batch.header.next_offset().min(limit).max(next);
                 }
             }
             Err(ReadError::Corrupt) => {}
