@@ -88,6 +88,11 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                     "its log is damaged at offset {before}, so another replica has to lead"
                 ));
             }
+            if !partition.has_enough_in_sync() {
+                return Err(format!(
+                    "its log is damaged at offset {before}, so it waits for the other replicas"
+                ));
+            }
             // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this
             // partition.
             next = log.fence(before).map_err(|error| error.to_string())?;
