@@ -121,16 +121,19 @@ impl Log {
         let Some(last) = segments.get(kept - 1) else {
             return Ok(());
         };
-        let found = last.locate(offset, last.size());
+        // A segment that goes completely is not read, because its first batch may be damaged.
+        let found = if offset <= last.base_offset {
+            Ok(Some((0, offset)))
+        } else {
+            let found = last.locate(offset, last.size());
+            found.map(|found| found.map(|(position, header)| (position, header.base_offset.min(offset))))
+        };
         let found =
             found.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "damage where the log is to be cut"))?;
         self.forget_extent();
         // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to
         // disappear.
-        let (position, end) = match found {
-            Some((position, header)) => (position, header.base_offset.min(offset)),
-            None => (last.size(), offset),
-        };
+        let (position, end) = found.unwrap_or((last.size(), offset));
         if self.cleaned_to().is_some_and(|cleaned_to| end < cleaned_to) {
             // The remaining snapshots may have transactions as open whose markers compaction has removed.
             self.remove_snapshots()?;

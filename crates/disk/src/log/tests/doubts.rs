@@ -124,6 +124,16 @@ fn records_that_a_replica_has_lost_are_copied_again_from_the_leader() {
 }
 
 #[test]
+fn a_log_is_copied_again_even_if_its_first_batch_header_is_damaged() {
+    let mut stopped = stopped(true, true);
+    lose_page(&stopped.logs()[0], 0);
+    stopped.world.reopen(true, stopped.known);
+    stopped.world.log.doubt(0).unwrap();
+    stopped.world.log.copy_again(NOW).unwrap();
+    assert_eq!(stopped.world.log.end_offset(), 0);
+}
+
+#[test]
 fn a_complete_log_is_not_suspected_of_missing_records() {
     for (clean, knows_extent) in WAYS_TO_STOP {
         let Stopped {
