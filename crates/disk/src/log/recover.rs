@@ -137,6 +137,11 @@ impl Outcomes {
         self.0.last().map_or(0, |last| last.next_offset)
     }
 
+    /// The first of the offsets that the log's last batch skips, if it skips any.
+    pub fn gap_before_last_batch(&self) -> Option<Offset> {
+        self.0.iter().rfind(|outcome| outcome.has_batches)?.gap_before_last
+    }
+
     /// The first offset from which records are missing or damaged that may have been acknowledged. `segments` begins
     /// with the first scanned one; the indexes must be unchanged since before the scan. `known_end` returns the end
     /// offset of a complete segment, given the next one.
@@ -169,6 +174,8 @@ struct Outcome {
     good_end: u64,
     next_offset: Offset,
     has_batches: bool,
+    /// Where the last good batch was expected to begin, if it begins later.
+    gap_before_last: Option<Offset>,
     /// Size of the file, including anything after the last good batch.
     length: u64,
     /// The log ends in this segment; all later segments are dropped.
@@ -292,6 +299,7 @@ fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, repla
         good_end: 0,
         next_offset: segment.base_offset,
         has_batches: false,
+        gap_before_last: None,
         length,
         ends_log: false,
         builder: IndexBuilder::new(segment.base_offset, settings.index_interval_bytes),
@@ -360,6 +368,7 @@ impl Outcome {
         replay.batch(segment, position, &header)?;
         self.builder.add(position, &header);
         self.good_end = position + header.size().unwrap_or(HEADER_SIZE) as u64;
+        self.gap_before_last = Some(self.next_offset).filter(|expected| *expected < header.base_offset);
         self.next_offset = header.next_offset();
         self.has_batches = true;
         Ok(())

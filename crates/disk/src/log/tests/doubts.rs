@@ -86,7 +86,14 @@ fn halve(path: &PathBuf) {
 #[test]
 fn records_that_a_replica_has_lost_are_copied_again_from_the_leader() {
     type Harm = fn(&Stopped);
-    let harms: [(&str, Harm); 7] = [
+    let harms: [(&str, Harm); 8] = [
+        ("a bit of the last batch's offset", |stopped| {
+            let path = stopped.logs().pop().unwrap();
+            let mut bytes = std::fs::read(&path).unwrap();
+            let last = bytes.len() - batches(&bytes).last().unwrap().size();
+            bytes[last + 6] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }),
         ("all .log files", |stopped| {
             stopped
                 .logs()
