@@ -144,6 +144,8 @@ impl Hosting {
         self.await_offline_dirs(image);
         let gone = self.gone(image);
         report.doubtful.extend(gone);
+        let outdated = self.maybe_outdated(image);
+        report.doubtful.extend(&outdated);
         // A partition with a single replica has nowhere to copy its records from.
         let has_others = |known: &metadata::Partition| known.replicas.len() > 1;
         report
@@ -169,6 +171,7 @@ impl Hosting {
             );
         }
         self.placements.lack(report.doubtful.iter().copied());
+        self.placements.note_outdated(&outdated);
         report
     }
 
@@ -237,6 +240,20 @@ impl Hosting {
             gone.extend(missing.map(|partition| (topic.id, partition.index)));
         }
         gone
+    }
+
+    /// Replicas whose log is in another log dir than the one on record, while that one is offline or gone. The log may
+    /// be an old one, on a disk that was put back after the replica had been copied to another.
+    fn maybe_outdated(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+        let online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
+        let online: Vec<Uuid> = online.filter_map(|dir| dir.id()).collect();
+        let is_away = |dir: Uuid| !dir.is_reserved() && !online.contains(&dir);
+        let replicas = self.dirs.all().into_iter();
+        let replicas = replicas.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
+        let on_record = |(topic_id, index)| image.partition(topic_id, index)?.directory_of(self.node_id);
+        replicas
+            .filter(|replica| on_record(*replica).is_some_and(is_away))
+            .collect()
     }
 
     /// Whether there is a log, even if it cannot be opened.

@@ -34,6 +34,8 @@ struct Lacking {
     is_out: bool,
     /// Whether its log dir is reported as `LOST`. Then `place` must not replace that with the real one.
     is_reported: bool,
+    /// Whether its log may be an old one, which lacks even records that were flushed long ago.
+    is_outdated: bool,
 }
 
 /// A replica whose log dir differs from the one in the cluster metadata.
@@ -67,6 +69,16 @@ impl Placements {
     pub fn lack(&self, replicas: impl IntoIterator<Item = Replica>) {
         let replicas = replicas.into_iter().map(|replica| (replica, Lacking::default()));
         self.state.lock().lacking.extend(replicas);
+    }
+
+    /// Notes that the logs of these replicas, which already count as lacking records, may be old ones.
+    pub fn note_outdated(&self, replicas: &[Replica]) {
+        let mut state = self.state.lock();
+        for replica in replicas {
+            if let Some(lacking) = state.lacking.get_mut(replica) {
+                lacking.is_outdated = true;
+            }
+        }
     }
 
     /// Whether the replica lacked records and has not copied them yet.
@@ -118,10 +130,12 @@ impl Placements {
         let may_have_more = |rival: NodeId| is_registered(rival) && (is_cut || !known.is_lost(rival));
         // An empty log is worse than any other, even one that is not in sync. As a leader it would make them all empty.
         let has_records = |other: &NodeId| *other != self.node_id && is_registered(*other) && !known.is_lost(*other);
-        let is_worst = own.is_none_or(|log| log.is_empty) && known.replicas.iter().any(has_records);
+        // So is an old log of the last leader, which the controller elects if no replica is known to be complete.
+        let is_last_leader = known.isr.is_empty() && known.last_known_leaders.contains(&self.node_id);
+        let is_useless = own.is_none_or(|log| log.is_empty) || (loss.is_outdated && is_last_leader);
+        let is_worst = is_useless && known.replicas.iter().any(has_records);
         // The replica counts as lost as long as another one would make a better leader.
         let is_lost = !is_whole && !leads && (is_worst || known.rivals(self.node_id).any(may_have_more));
-        let is_last_leader = known.isr.is_empty() && known.last_known_leaders.contains(&self.node_id);
         let may_be_elected = known.may_be_elected(self.node_id);
         let told = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;

@@ -116,11 +116,48 @@ async fn the_controller_is_told_of_a_log_that_was_moved_while_the_broker_was_sto
     assert_eq!(broker.placed().await, [], "it lies where the controller wants it");
     broker.stop();
     std::fs::rename(folder.path().join("two/t-0"), folder.path().join("one/t-0")).unwrap();
-    let broker = Broker::start(&folder, &[("one", ONE)], TWO);
+    let broker = Broker::start(&folder, &[("one", ONE), ("two", TWO)], TWO);
     assert_eq!(broker.placed().await, [ONE]);
     broker.stop();
     let broker = Broker::start(&folder, &[("one", ONE)], ONE);
     assert_eq!(broker.placed().await, [], "the controller knows");
+}
+
+#[tokio::test]
+async fn a_log_may_be_outdated_if_the_log_dir_on_record_is_gone() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
+    assert_eq!(broker.placed().await, []);
+    broker.stop();
+    let broker = Broker::start(&folder, &[("one", ONE)], TWO);
+    assert_eq!(broker.placed().await, [directory::LOST]);
+    after(&broker, directory::LOST, vec![OTHER]).await;
+    assert_eq!(after(&broker, directory::LOST, vec![OTHER, NODE]).await, [ONE]);
+}
+
+#[tokio::test]
+async fn the_last_leader_is_not_elected_with_a_log_that_may_be_outdated() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
+    broker.placed().await;
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    batch.push(0, None, Some(b"old"), &[]);
+    let record = batch.finish(Compression::NONE);
+    broker
+        .hosting
+        .dirs
+        .get("t", 0)
+        .unwrap()
+        .append_as_follower(&record, 0, 0)
+        .unwrap();
+    broker.stop();
+    let last_led_here = PartitionRecord {
+        leader: metadata::NO_LEADER,
+        last_known_elr: Some(vec![NODE]),
+        ..replicated(0, TWO, Vec::new())
+    };
+    let broker = Broker::serve_with(open(&folder, &[("one", ONE)]), last_led_here);
+    assert_eq!(broker.placed().await, [directory::LOST]);
 }
 
 /// Applies metadata with this log dir and this ISR. Returns the log dirs that are reported to the controller
