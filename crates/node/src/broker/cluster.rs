@@ -13,7 +13,7 @@ use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
-use ottla_base::types::NodeId;
+use ottla_base::types::{NodeId, Timestamp};
 use ottla_decisions::metadata::VersionRange;
 
 /// Opens the metadata log and starts its replica. This reads files, so it must run on a blocking thread.
@@ -28,23 +28,33 @@ pub fn join(
         format!("the metadata log in {folder}: {error}")
     };
     let mut identity = identity(config, folders, sockets);
-    let open = if config.roles.controller {
-        MetadataStore::open
-    } else {
-        MetadataStore::open_or_discard
-    };
-    let opened = open(folders.metadata_place(), StoreSettings::new(config), clock.now());
-    let opened = opened.and_then(|opened| {
-        if config.roles.controller && voters(&opened, config) != [config.node_id] {
-            opened.check_epochs()?;
-        }
-        Ok(opened)
-    });
+    let opened = open(config, folders, clock.now());
     let opened = opened.map_err(|error| failed(&with_advice(&error, config)))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
     }
     Ok(Quorum::start(opened, identity, config, clock.clone()))
+}
+
+/// Opens the metadata log. A broker fetches a damaged one again, but a controller does not start with it.
+fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Opened, StoreError> {
+    let (place, settings) = (folders.metadata_place(), StoreSettings::new(config));
+    if config.roles.controller {
+        let opened = MetadataStore::open(place, settings, now)?;
+        // A wrong epoch does no harm if there is no other voter.
+        if voters(&opened, config) != [config.node_id] {
+            opened.check_epochs()?;
+        }
+        return Ok(opened);
+    }
+    let opened = MetadataStore::open_or_discard(place.clone(), settings.clone(), now)?;
+    match opened.check_epochs() {
+        Err(error) if error.is_damage() => {
+            drop(opened);
+            MetadataStore::discard(place, settings, now, &error)
+        }
+        checked => checked.map(|()| opened),
+    }
 }
 
 /// The voters in the log, or else those in the configuration.

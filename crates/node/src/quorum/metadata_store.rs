@@ -160,15 +160,24 @@ impl MetadataStore {
     /// that, because the others count on its records.
     pub fn open_or_discard(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Opened, StoreError> {
         match MetadataStore::open(place.clone(), settings.clone(), now) {
-            Err(error) if error.is_damage() => {
-                snapshots::throw_away_log(&place.folder)?;
-                let mut opened = MetadataStore::open(place, settings, now)?;
-                let warning = format!("The metadata log is fetched again from its beginning: {error}.");
-                opened.warnings.push(warning);
-                Ok(opened)
-            }
+            Err(error) if error.is_damage() => MetadataStore::discard(place, settings, now, &error),
             other => other,
         }
+    }
+
+    /// Deletes a damaged log with all its snapshots, and opens an empty one.
+    pub(crate) fn discard(
+        place: LogLocation,
+        settings: StoreSettings,
+        now: Timestamp,
+        why: &StoreError,
+    ) -> Result<Opened, StoreError> {
+        snapshots::throw_away_log(&place.folder)?;
+        let mut opened = MetadataStore::open(place, settings, now)?;
+        opened
+            .warnings
+            .push(format!("The metadata log is fetched again from its beginning: {why}."));
+        Ok(opened)
     }
 
     pub fn settings(&self) -> &StoreSettings {
