@@ -1,7 +1,7 @@
 //! A controller in its own process, tested through the requests of brokers and other controllers that fetch its log.
 
 use crate::support::client::Client;
-use crate::support::{Broker, Start, TestFolder};
+use crate::support::{Broker, Start, TestFolder, roles};
 use bytes::Bytes;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
@@ -731,4 +731,16 @@ fn other_nodes_cannot_change_the_address_of_the_only_voter() {
         );
         assert_eq!(described(&mut client).nodes, before.nodes);
     }
+}
+
+#[test]
+fn one_of_several_controllers_does_not_start_after_its_metadata_log_was_deleted() {
+    let folder = TestFolder::make();
+    roles::format(folder.path(), 100, roles::CLUSTER, &["controller"]);
+    let start =
+        || roles::controller(folder.path()).set("controller.quorum.bootstrap.servers", "127.0.0.1:1,127.0.0.1:2");
+    start().start().kill();
+    std::fs::remove_dir_all(folder.join("controller/__cluster_metadata-0")).unwrap();
+    let refused = start().try_start().map(drop).unwrap_err();
+    assert!(refused.contains("must not vote without it"), "{refused}");
 }

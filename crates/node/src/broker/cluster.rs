@@ -15,6 +15,10 @@ use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
 use ottla_base::types::{NodeId, Timestamp};
 use ottla_decisions::metadata::VersionRange;
+use ottla_disk::storage::replace::{replace, sync};
+
+/// The file beside the folder of the metadata log that shows that a controller of a larger quorum has run here.
+const VOTER: &str = ".ottla_voter";
 
 /// Opens the metadata log and starts its replica. This reads files, so it must run on a blocking thread.
 pub fn join(
@@ -28,10 +32,23 @@ pub fn join(
         format!("the metadata log in {folder}: {error}")
     };
     let mut identity = identity(config, folders, sockets);
+    let (folder, has_voted) = (folders.metadata_place().folder, folders.metadata.join(VOTER));
+    let is_one_of_several = config.roles.controller && config.quorum_addresses().len() > 1;
+    if is_one_of_several && has_voted.exists() && std::fs::read_dir(&folder).into_iter().flatten().next().is_none() {
+        let advice = "copy it from the active controller, or empty the log dir and format it again";
+        return Err(failed(&format_args!(
+            "it was deleted, and this controller must not vote without it; {advice}"
+        )));
+    }
     let opened = open(config, folders, clock.now());
     let opened = opened.map_err(|error| failed(&with_advice(&error, config)))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
+    }
+    if is_one_of_several && !has_voted.exists() {
+        // The folder is flushed first, so that a power failure cannot leave it empty beside the file.
+        let noted = sync(&folder).and_then(|()| replace(&has_voted, &[], false));
+        noted.map_err(|error| failed(&error))?;
     }
     Ok(Quorum::start(opened, identity, config, clock.clone()))
 }
