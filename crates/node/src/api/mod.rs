@@ -106,7 +106,7 @@ use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::{Failing, Message};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 /// Which listeners serve an API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -466,10 +466,14 @@ fn begin_within<'a>(
         && services.metadata.published.applied() < 0
         && !authorizer.super_users.contains(&peer.principal.to_string())
     {
-        let principal = &peer.principal;
-        return Err(close(format!(
-            "the ACLs are not loaded yet, and {principal} is not in super.users, as all controllers must be"
-        )));
+        static SAID: Once = Once::new();
+        SAID.call_once(|| {
+            let principal = &peer.principal;
+            tracing::warn!(
+                "{principal} is not served until the ACLs are loaded. If it is a controller, add it to super.users."
+            );
+        });
+        return Err(close("only super users are served until the ACLs are loaded".into()));
     }
     let cx = Context {
         access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, services.metadata.image(), peer, name))),
