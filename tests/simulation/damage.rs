@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::history::History;
 use crate::log_dirs;
 use crate::topics::LONG;
+use ottla_base::record::batch::batches;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk};
@@ -37,6 +38,8 @@ pub enum Damage {
     LostPage,
     /// Flips a bit in the first batch of each segment. No start notices that, because the sizes are right.
     FlippedBit,
+    /// Flips a bit in the base offset of the first segment's last batch. No checksum covers that field.
+    FlippedOffset,
     /// Removes the files that say which topic id a partition belongs to.
     NoTopicIds,
 }
@@ -119,6 +122,7 @@ impl Damage {
                 Damage::MissingLogs if is_log => fs::remove_file(file)?,
                 Damage::LostPage if is_log => lose_page(&file)?,
                 Damage::FlippedBit if is_log => flip_bit(&file)?,
+                Damage::FlippedOffset if file.ends_with("00000000000000000000.log") => flip_offset(&file)?,
                 Damage::NoTopicIds if file.ends_with("partition.metadata") => fs::remove_file(file)?,
                 Damage::MissingFiles if file_is_hit => fs::remove_file(file)?,
                 Damage::EmptyFiles if file_is_hit => cut(&file, 0)?,
@@ -191,6 +195,15 @@ fn flip_bit(file: &Path) -> io::Result<()> {
     let mut bytes = fs::read(file)?;
     if let Some(byte) = bytes.get_mut(HEADER_SIZE) {
         *byte ^= 2;
+    }
+    fs::write(file, bytes)
+}
+
+fn flip_offset(file: &Path) -> io::Result<()> {
+    let mut bytes = fs::read(file)?;
+    if let Some(size) = batches(&bytes).last().map(|batch| batch.size()) {
+        let last = bytes.len() - size;
+        bytes[last + 5] ^= 1;
     }
     fs::write(file, bytes)
 }

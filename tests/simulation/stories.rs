@@ -36,7 +36,7 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 19] = [
+pub static ALL: [Story; 21] = [
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -66,6 +66,18 @@ pub static ALL: [Story; 19] = [
         shape: Shape::Cluster,
         log_dirs: 1,
         tell: |stage| Box::pin(flipped_bit_in_offsets(stage)),
+    },
+    Story {
+        name: "flipped-offset-in-offsets",
+        shape: Shape::Cluster,
+        log_dirs: 1,
+        tell: |stage| Box::pin(flipped_offset_in_offsets(stage)),
+    },
+    Story {
+        name: "damaged-coordinator-starts-first",
+        shape: Shape::Cluster,
+        log_dirs: 1,
+        tell: |stage| Box::pin(damaged_coordinator_starts_first(stage)),
     },
     Story {
         name: "copied-compacted-log",
@@ -211,6 +223,20 @@ impl Stage {
         }
     }
 
+    /// Lets a group commit the offsets from 1 to `last`.
+    async fn commit(&self, last: i64) {
+        let (group, history) = ("group".into(), self.history.clone());
+        Committer { group, history }.commit_often(last).await;
+    }
+
+    async fn expect_commit(&self, offset: i64) {
+        let found = timeout(PATIENCE, committed(&mut Client::new("group", NUMBERS.name), "group")).await;
+        if found != Ok(offset) {
+            self.history
+                .wrong(format_args!("the group has committed {offset}, but is at {found:?}"));
+        }
+    }
+
     fn damage(&self, damage: Damage, node: HostId, partitions: &str) {
         let is_hit = |name: &str| name.starts_with(partitions);
         let done = damage.happen_to(is_hit, &self.cluster, node, &self.history);
@@ -303,11 +329,7 @@ async fn lost_page_of_offsets(stage: &Stage) {
 
 /// The only commit of a group is damaged on one replica, which then becomes the coordinator.
 async fn flipped_bit_in_offsets(stage: &Stage) {
-    let group = Committer {
-        group: "group".into(),
-        history: stage.history.clone(),
-    };
-    group.commit_often(1).await;
+    stage.commit(1).await;
     stage.let_lead(1).await;
     stage.cluster.stop(3).await;
     stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
@@ -317,12 +339,40 @@ async fn flipped_bit_in_offsets(stage: &Stage) {
         stage.let_lead(3).await;
         sleep(Duration::from_secs(5)).await;
     }
-    let found = timeout(PATIENCE, committed(&mut Client::new("group", NUMBERS.name), "group")).await;
-    if found != Ok(1) {
-        stage
-            .history
-            .wrong(format_args!("the group has committed 1, but is at {found:?}"));
+    stage.expect_commit(1).await;
+}
+
+/// A batch in a closed segment of the next coordinator seems to lie beyond the end of the log.
+async fn flipped_offset_in_offsets(stage: &Stage) {
+    // Compaction leaves several batches in the first segment, one for each group.
+    for group in ["a", "b", "c", "d"] {
+        let (group, history) = (group.into(), stage.history.clone());
+        Committer { group, history }.commit_often(1).await;
     }
+    // The next commit begins a new segment.
+    sleep(Duration::from_secs(6)).await;
+    stage.commit(3).await;
+    stage.let_lead(1).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::FlippedOffset, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.expect_commit(3).await;
+}
+
+/// The whole cluster stops, and the replica with a damaged commit leads alone for a while.
+async fn damaged_coordinator_starts_first(stage: &Stage) {
+    stage.commit(1).await;
+    stage.let_lead(3).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(5)).await;
+    stage.cluster.start(1);
+    stage.cluster.start(2);
+    stage.expect_commit(1).await;
 }
 
 /// A replica copies a log whose first records were compacted away, and restarts.
