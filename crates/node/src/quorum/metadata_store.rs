@@ -22,7 +22,6 @@ use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
 use ottla_disk::log::{LogLocation, ReadError};
-use ottla_disk::storage::replace::replace;
 use ottla_schema::file_range::FileRange;
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -238,9 +237,8 @@ impl MetadataStore {
     /// Keeps the log from being opened again. After a restart the node would not know which records were committed, and
     /// would truncate them as the leader demands.
     pub fn note_conflict(&self, reason: &str) {
-        let file = self.files.folder().join(snapshots::CONFLICT);
-        if let Err(error) = replace(&file, reason.as_bytes(), true) {
-            tracing::error!("{} cannot be written: {error}", file.display());
+        if let Err(error) = snapshots::write_conflict(self.files.folder(), reason) {
+            tracing::error!("{} cannot be written: {error}", snapshots::CONFLICT);
         }
     }
 

@@ -125,6 +125,14 @@ pub fn write_quorum_state(folder: &Path, state: &QuorumState) -> io::Result<()> 
     sync(folder)
 }
 
+/// Creates the file `CONFLICT`. It is on the disk when this returns.
+pub fn write_conflict(folder: &Path, reason: &str) -> io::Result<()> {
+    let mut file = File::create(folder.join(CONFLICT))?;
+    file.write_all(reason.as_bytes())?;
+    system::sync_all(&file)?;
+    sync(folder)
+}
+
 /// Flushes the folder, so that new names survive a crash. Only Unix allows opening a folder.
 pub fn sync(folder: &Path) -> io::Result<()> {
     crash_point::reached();
