@@ -7,6 +7,7 @@ use crate::quorum::metadata_files::{MetadataFiles, StoreSettings};
 use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use bytes::Bytes;
+use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use ottla_decisions::metadata::{MetadataRecord, Replay};
@@ -130,16 +131,31 @@ impl Loaded {
 
     /// Describes the log for the state machine. It begins at the latest snapshot, so a follower that is behind that one
     /// fetches the snapshot, and the start need not read older records.
-    pub fn outline(&self) -> Result<LogOutline, StoreError> {
+    ///
+    /// Also returns offset and epoch of the first batch whose epoch is above `highest_epoch`, or begins without a leader.
+    pub fn outline(
+        &self,
+        highest_epoch: LeaderEpoch,
+    ) -> Result<(LogOutline, Option<(Offset, LeaderEpoch)>), StoreError> {
         let damaged = |fault| StoreError::damage("the metadata log is damaged", fault);
         let mut outline = LogOutline::starting_at(SnapshotId::FORMATTED);
         if let Some(id) = self.files.latest_snapshot() {
             let begun = LogOutline::starting_at(id).with_snapshot(self.files.stored(id), self.cluster.voters.as_ref());
             outline = begun.map_err(damaged)?;
         }
-        let extend = |piece: &Bytes| outline.extend(piece, LeaderEpoch::MAX).map(drop).map_err(damaged);
-        self.files.each_piece(self.from, self.files.log.end_offset(), extend)?;
-        Ok(outline)
+        let (mut previous, mut impossible) = (outline.end().epoch, None);
+        self.files.each_piece(self.from, self.files.log.end_offset(), |piece| {
+            for Batch { header, .. } in batches(piece) {
+                let epoch = header.leader_epoch;
+                // Each epoch begins with the control record of its leader.
+                if epoch > highest_epoch || (epoch != previous && !header.is_control()) {
+                    impossible.get_or_insert((header.base_offset, epoch));
+                }
+                previous = epoch;
+            }
+            outline.extend(piece, LeaderEpoch::MAX).map(drop).map_err(damaged)
+        })?;
+        Ok((outline, impossible))
     }
 }
 

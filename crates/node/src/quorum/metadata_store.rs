@@ -97,31 +97,17 @@ pub struct Opened {
     pub state: Option<QuorumState>,
     /// Problems that did not prevent the opening. The caller logs them.
     pub warnings: Vec<String>,
+    /// Offset and epoch of the first batch whose epoch is higher than it can be.
+    impossible_epoch: Option<(Offset, LeaderEpoch)>,
 }
 
 impl Opened {
     /// Fails if the epoch of a batch is higher than it can be. The checksum of a batch does not cover its epoch. With one
     /// flipped bit there, a voter that lacks committed records would win the next election.
     pub fn check_epochs(&self) -> Result<(), StoreError> {
-        let files = &self.store.files;
-        let snapshot = files.latest_snapshot().unwrap_or(SnapshotId::FORMATTED);
-        // A node stores an epoch before it appends records of it.
-        let highest = self.state.as_ref().map_or(LeaderEpoch::MAX, |state| state.leader_epoch);
-        let mut previous = snapshot.epoch;
-        files.each_piece(snapshot.end_offset, files.log.end_offset(), |piece| {
-            batches(piece).try_for_each(|Batch { header, .. }| {
-                let (offset, epoch) = (header.base_offset, header.leader_epoch);
-                // Each epoch begins with the control record of its leader.
-                let is_possible = epoch <= highest && (epoch == previous || header.is_control());
-                previous = epoch;
-                let damaged = || {
-                    StoreError::damage(
-                        "the metadata log is damaged",
-                        format_args!("epoch {epoch} at offset {offset}"),
-                    )
-                };
-                is_possible.then_some(()).ok_or_else(damaged)
-            })
+        self.impossible_epoch.map_or(Ok(()), |(offset, epoch)| {
+            let at = format_args!("epoch {epoch} at offset {offset}");
+            Err(StoreError::damage("the metadata log is damaged", at))
         })
     }
 }
@@ -139,8 +125,10 @@ impl MetadataStore {
             )));
         }
         let loaded = Loaded::open(place, settings, now)?;
-        let outline = loaded.outline()?;
         let state = snapshots::read_quorum_state(loaded.files.folder())?;
+        // A node stores an epoch before it appends records of it.
+        let highest_epoch = state.as_ref().map_or(LeaderEpoch::MAX, |state| state.leader_epoch);
+        let (outline, impossible_epoch) = loaded.outline(highest_epoch)?;
         let progress = Progress::at_snapshot(loaded.cluster, loaded.from, now);
         let store = MetadataStore {
             files: loaded.files,
@@ -152,6 +140,7 @@ impl MetadataStore {
             outline,
             state,
             warnings: loaded.warnings,
+            impossible_epoch,
         })
     }
 
