@@ -113,23 +113,24 @@ pub fn read_quorum_state(folder: &Path) -> io::Result<Option<QuorumState>> {
 
 /// Replaces `quorum-state`, which has the latest epoch and its leader. It is on the disk when this returns.
 pub fn write_quorum_state(folder: &Path, state: &QuorumState) -> io::Result<()> {
-    let part = folder.join(format!("{QUORUM_STATE}.tmp"));
-    crash_point::reached();
-    let mut file = File::create(&part)?;
-    crash_point::reached();
-    file.write_all(state.to_text().as_bytes())?;
-    crash_point::reached();
-    system::sync_all(&file)?;
-    crash_point::reached();
-    fs::rename(&part, folder.join(QUORUM_STATE))?;
-    sync(folder)
+    replace_text(folder, QUORUM_STATE, &state.to_text())
 }
 
 /// Creates the file `CONFLICT`. It is on the disk when this returns.
 pub fn write_conflict(folder: &Path, reason: &str) -> io::Result<()> {
-    let mut file = File::create(folder.join(CONFLICT))?;
-    file.write_all(reason.as_bytes())?;
+    replace_text(folder, CONFLICT, reason)
+}
+
+fn replace_text(folder: &Path, name: &str, text: &str) -> io::Result<()> {
+    let part = folder.join(format!("{name}.tmp"));
+    crash_point::reached();
+    let mut file = File::create(&part)?;
+    crash_point::reached();
+    file.write_all(text.as_bytes())?;
+    crash_point::reached();
     system::sync_all(&file)?;
+    crash_point::reached();
+    fs::rename(&part, folder.join(name))?;
     sync(folder)
 }
 
