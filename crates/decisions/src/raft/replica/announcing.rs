@@ -86,9 +86,7 @@ impl Replica {
         listener: &str,
         request: &BeginQuorumEpochRequest,
     ) -> Result<Response, ErrorCode> {
-        if self.settings.is_other_cluster(request.cluster_id.as_ref()) {
-            return Err(ErrorCode::InconsistentClusterId);
-        }
+        self.settings.check_cluster(request.cluster_id.as_ref())?;
         let claim = only_partition!(request).ok_or(ErrorCode::InvalidRequest)?;
         let mut checked = self.check_sender(claim.leader_id, claim.leader_epoch);
         if checked.is_ok() {
@@ -176,9 +174,7 @@ impl Replica {
         listener: &str,
         request: &EndQuorumEpochRequest,
     ) -> Result<Response, ErrorCode> {
-        if self.settings.is_other_cluster(request.cluster_id.as_ref()) {
-            return Err(ErrorCode::InconsistentClusterId);
-        }
+        self.settings.check_cluster(request.cluster_id.as_ref())?;
         let resignation = only_partition!(request).ok_or(ErrorCode::InvalidRequest)?;
         let checked = self.check_sender(resignation.leader_id, resignation.leader_epoch);
         if checked.is_ok() {

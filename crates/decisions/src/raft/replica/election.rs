@@ -139,9 +139,7 @@ impl Replica {
     }
 
     pub(super) fn vote(&mut self, listener: &str, request: &VoteRequest) -> Result<Response, ErrorCode> {
-        if self.settings.is_other_cluster(request.cluster_id.as_ref()) {
-            return Err(ErrorCode::InconsistentClusterId);
-        }
+        self.settings.check_cluster(request.cluster_id.as_ref())?;
         let candidacy = only_partition!(request).ok_or(ErrorCode::InvalidRequest)?;
         let decided = self.decide_vote(request.voter_id, candidacy);
         let (hint, granted) = (self.hint(listener), decided == Ok(true));

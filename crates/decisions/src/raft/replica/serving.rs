@@ -40,9 +40,7 @@ impl Replica {
         listener: &str,
         request: &FetchRequest,
     ) -> Result<Option<Response>, ErrorCode> {
-        if self.settings.is_other_cluster(request.cluster_id.as_ref()) {
-            return Err(ErrorCode::InconsistentClusterId);
-        }
+        self.settings.check_cluster(request.cluster_id.as_ref())?;
         let asked = fetched_partition(request).ok_or(ErrorCode::InvalidRequest)?;
         // The id has moved to another field in version 15. The field that a version lacks is -1.
         let replica = (
@@ -186,9 +184,7 @@ impl Replica {
         listener: &str,
         request: &FetchSnapshotRequest,
     ) -> Result<Option<Response>, ErrorCode> {
-        if self.settings.is_other_cluster(request.cluster_id.as_ref()) {
-            return Err(ErrorCode::InconsistentClusterId);
-        }
+        self.settings.check_cluster(request.cluster_id.as_ref())?;
         let [topic] = &request.topics[..] else {
             return Err(ErrorCode::InvalidRequest);
         };

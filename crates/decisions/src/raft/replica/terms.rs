@@ -51,9 +51,12 @@ impl Settings {
         self.fetch_timeout_ms.saturating_add(self.fetch_timeout_ms / 2)
     }
 
-    /// Whether a request is meant for another cluster. A request without a cluster id is accepted.
-    pub(super) fn is_other_cluster(&self, named: Option<&CompactString>) -> bool {
-        named.is_some_and(|named| *named != self.asker.cluster_id)
+    /// Refuses a request that is meant for another cluster. A request without a cluster id is accepted.
+    pub(super) fn check_cluster(&self, named: Option<&CompactString>) -> Result<(), ErrorCode> {
+        if named.is_some_and(|named| *named != self.asker.cluster_id) {
+            return Err(ErrorCode::InconsistentClusterId);
+        }
+        Ok(())
     }
 }
 

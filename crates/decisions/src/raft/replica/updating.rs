@@ -38,9 +38,7 @@ impl Replica {
     }
 
     fn apply_update(&mut self, request: &UpdateRaftVoterRequest) -> Result<(), ChangeRefused> {
-        if self.settings.is_other_cluster(request.cluster_id.as_ref()) {
-            return Err(ErrorCode::InconsistentClusterId.into());
-        }
+        self.settings.check_cluster(request.cluster_id.as_ref())?;
         self.check_leader(request.current_leader_epoch)?;
         let voter = Voter {
             voter_id: request.voter_id,
