@@ -264,6 +264,11 @@ impl Opening<'_> {
         self.how.extent_at_stop.is_some_and(|had| bytes < had.bytes)
     }
 
+    /// Whether this end offset is higher than the one with which the last process ended.
+    fn has_grown_to(&self, end: Offset) -> bool {
+        self.how.extent_at_stop.is_some_and(|had| end > had.end)
+    }
+
     /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as
     /// proof.
     fn is_whole(&self, bytes: u64) -> bool {
@@ -515,8 +520,7 @@ impl Opening<'_> {
         let last = segments.len().saturating_sub(1);
         if self.how.clean {
             let end = self.clean_end(segments)?;
-            let is_too_far = |end| self.how.extent_at_stop.is_some_and(|had| end > had.end);
-            let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !is_too_far(end));
+            let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !self.has_grown_to(end));
             if !is_whole {
                 self.warn("the log is not as the clean stop left it and is looked through".into());
             }
@@ -702,9 +706,9 @@ impl Opening<'_> {
         let ends_early = has_shrunk || self.how.extent_at_stop.is_some_and(|had| end < had.end);
         // The checksum of a batch does not cover its offset, and no later batch confirms that of the last one. In a
         // compacted log, only the end offset of the last process tells a flipped bit from a real gap.
-        let is_too_far = self.how.extent_at_stop.is_some_and(|had| end > had.end);
         let skipped = scanned.gap_before_last_batch();
-        let skipped = skipped.filter(|_| self.how.replicated && (is_too_far || !self.settings.batches.compacted));
+        let skipped =
+            skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.settings.batches.compacted));
         if let Some(from) = lost.or(skipped).or(ends_early.then_some(end)) {
             self.warn(format!("records are missing or damaged from offset {from} on"));
             self.report.lost_from = Some(from);
