@@ -201,8 +201,7 @@ pub struct ControllerSettings {
     pub quorum: QuorumFacts,
 }
 
-/// What the controller must know about the metadata quorum. It is stored in control records, so the image does not have
-/// it.
+/// The state of the metadata quorum that the controller needs. Control records hold it, so the image does not have it.
 #[derive(Default)]
 pub struct QuorumFacts {
     /// The finalized `kraft.version`.

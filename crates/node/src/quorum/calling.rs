@@ -38,7 +38,7 @@ pub(super) struct Calling {
     last_led: Option<Uptime>,
 }
 
-/// What the tasks of all requests share.
+/// The connections and settings that the tasks of all requests share.
 struct Network {
     shared: Arc<Shared>,
     entrance: Entrance,

@@ -65,7 +65,7 @@ pub(super) struct Core {
     pub has_ended: bool,
 }
 
-/// What all clones of a `QuorumHandle` share.
+/// The state that all clones of a `QuorumHandle` share.
 pub(super) struct Shared {
     pub store: MetadataStore,
     pub clock: SharedClock,

@@ -169,9 +169,9 @@ impl Files {
 }
 
 pub struct Disk {
-    /// What a process reads.
+    /// The files as a process reads them.
     pub written: Files,
-    /// What is certain to survive a power failure.
+    /// The flushed content, which survives every power failure.
     pub durable: Files,
     unflushed: Vec<Write>,
     /// Number of the unflushed writes that the running flush covers.

@@ -8,7 +8,7 @@ use crate::raft::replica::{Action, Leadership, LogEnd, Request, Response, RoleNa
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use std::collections::BTreeMap;
 
-/// What has happened in the whole quorum so far.
+/// The history of the whole quorum, against which each step is checked.
 #[derive(Default)]
 pub struct History {
     pub leaders: BTreeMap<LeaderEpoch, usize>,

@@ -1,4 +1,4 @@
-//! What a seed decides: the shape of the quorum, the faults, and the work of controllers and admin clients.
+//! The random parts of a run: the shape of the quorum, the faults, and the work of controllers and admin clients.
 
 use super::world::{Checked, Happening, Host, World};
 use crate::raft::replica::tests::disk::Disk;
