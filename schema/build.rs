@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 fn main() {
-    let schema = Path::new(env!("CARGO_MANIFEST_DIR")).join("messages");
+    // Cargo runs this script in the folder of the package. An absolute path would break when the checkout is moved.
+    let schema = PathBuf::from("messages");
     println!("cargo::rerun-if-changed={}", schema.display());
     let mut files = declarations(&schema);
     files.extend(declarations(&schema.join("api")));
