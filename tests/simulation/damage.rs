@@ -180,6 +180,25 @@ pub fn lose_changed_page(folder: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Appends a batch with the next offset to the first segment. Its last bytes are zeros, as after a power failure.
+pub fn append_torn_batch(folder: &Path) -> io::Result<()> {
+    let file = folder.join("00000000000000000000.log");
+    let mut bytes = fs::read(&file)?;
+    let last = batches(&bytes).last().ok_or(io::ErrorKind::NotFound)?;
+    let (size, next_offset) = (last.size(), last.header.next_offset());
+    let mut torn = bytes[bytes.len() - size..].to_vec();
+    torn[..8].copy_from_slice(&next_offset.to_be_bytes());
+    torn[HEADER_SIZE..].fill(0);
+    bytes.extend(torn);
+    fs::write(file, bytes)
+}
+
+/// Gives each file of a folder the content with which it was last flushed.
+pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
+    let mut flushed = disk::flushed_files(folder)?.into_iter();
+    flushed.try_for_each(|(name, content)| fs::write(folder.join(name), content))
+}
+
 fn lose_page(file: &Path) -> io::Result<()> {
     if fs::metadata(file)?.len() > 2 * PAGE {
         fs::OpenOptions::new()

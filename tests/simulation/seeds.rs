@@ -24,7 +24,8 @@ const RULES: [&str; 10] = [
     "CopyDoubtful",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 3] = [
+const RULES_OF_STORIES: [(&str, &str); 4] = [
+    ("FlushCuts", "torn-batch-returns"),
     ("FlushCuts", "replaced-record"),
     ("RegisterFirst", "early-coordinator"),
     ("CopyCompacted", "marker-compacted-away"),

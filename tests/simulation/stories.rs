@@ -7,7 +7,9 @@ use crate::again::Recreator;
 use crate::client::Client;
 use crate::cluster::{CONTROLLER, Cluster, Shape};
 use crate::committers::{Committer, committed};
-use crate::damage::{Damage, PAGE, lose_changed_page, lose_page_within_tail, take_copy};
+use crate::damage::{
+    Damage, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes, take_copy,
+};
 use crate::history::History;
 use crate::log_dirs;
 use crate::movers::Mover;
@@ -36,7 +38,13 @@ pub struct Story {
     tell: for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>,
 }
 
-pub static ALL: [Story; 21] = [
+pub static ALL: [Story; 22] = [
+    Story {
+        name: "torn-batch-returns",
+        shape: Shape::Alone,
+        log_dirs: 1,
+        tell: |stage| Box::pin(torn_batch_returns(stage)),
+    },
     Story {
         name: "missing-logs",
         shape: Shape::Cluster,
@@ -307,7 +315,26 @@ async fn replaced_record(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// The same for the only replica of `__consumer_offsets`: the readable part still counts, and groups keep working.
+/// A start cuts off half a batch, and the segment is closed without another record. The next power failure must not
+/// bring that half back.
+async fn torn_batch_returns(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    let folder = stage.cluster.folder(1).join(partition.to_string());
+    stage.write(partition, 1).await;
+    stage.cluster.stop(1).await;
+    append_torn_batch(&folder).expect("the folder of a node that does not run");
+    disk::flush_all(&folder).expect("the folder of a node that does not run");
+    stage.cluster.start(1);
+    // Longer than `log.roll.ms`.
+    sleep(Duration::from_secs(10)).await;
+    stage.write(partition, 1).await;
+    stage.cluster.stop(1).await;
+    lose_unflushed_changes(&folder).expect("the folder of a node that does not run");
+    stage.cluster.start(1);
+    stage.judge(partition).await;
+}
+
+/// A page is lost in the only replica of `__consumer_offsets`: the readable part still counts, and groups keep working.
 async fn lost_page_of_offsets(stage: &Stage) {
     let group = || Committer {
         group: "group".into(),

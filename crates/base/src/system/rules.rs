@@ -25,7 +25,7 @@ pub enum Rule {
     EndAbandoned,
     /// A replica with missing or damaged records copies them again before it counts as in sync.
     CopyDoubtful,
-    /// Records that a follower has truncated do not return after a power failure.
+    /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// A restarted broker leads no partition before the metadata includes its new registration.
     RegisterFirst,

@@ -19,6 +19,7 @@ use crate::storage::segment::{Damage, Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, Timestamp};
 use std::io;
 use std::sync::Arc;
@@ -404,10 +405,17 @@ fn drop_empty_end(
 
 /// Brings the files of a segment in line with the result of its scan.
 fn settle(segment: &Segment, outcome: Outcome, sealed: bool) -> io::Result<()> {
+    let is_cut = outcome.is_torn();
     segment.set_damage(outcome.damage);
     segment.cut_to(outcome.good_end)?;
     segment.txn_index.rewrite(&outcome.aborted)?;
     segment.adopt_indexes(outcome.builder, sealed)?;
+    // If the segment is closed without another record, no later flush covers it, and a power failure could bring back
+    // what was cut off.
+    if is_cut && holds(Rule::FlushCuts) {
+        segment.flush()?;
+        segment.flush_indexes()?;
+    }
     Ok(())
 }
 
