@@ -30,6 +30,8 @@ pub struct Client {
     topic: String,
     /// Request timeout.
     pub patience: Duration,
+    /// The port of the listener that it uses.
+    pub port: u16,
 }
 
 impl Client {
@@ -40,6 +42,7 @@ impl Client {
             leaders: Vec::new(),
             topic: topic.into(),
             patience: PATIENCE,
+            port: PORT,
         }
     }
 
@@ -47,7 +50,7 @@ impl Client {
         if !self.connections.contains_key(&node) {
             let address = Address {
                 host: format!("10.0.0.{node}"),
-                port: PORT.into(),
+                port: self.port.into(),
             };
             let opened = Connection::open(&address, &Security::None, &self.id, PATIENCE).await?;
             self.connections.insert(node, opened);

@@ -1,14 +1,13 @@
-//! The metadata quorum of a simulated cluster: which hosts are controllers, changes of its voters, and the checks that
-//! no decision is lost and that the logs of all nodes agree.
+//! The metadata quorum of a simulated cluster: which hosts are controllers, changes of its voters, and the check that
+//! no decision is lost.
 
 use crate::client::Client;
-use crate::cluster::{CONTROLLER, Cluster, brokers, is_alone, nodes};
+use crate::cluster::{CONTROLLER, Cluster, brokers, is_alone};
 use crate::history::History;
 use crate::log_dirs;
 use ottla_base::system::simulated::chance;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::types::Uuid;
-use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_schema::describe_client_quotas_request::DescribeClientQuotasRequest;
@@ -17,7 +16,10 @@ use ottla_schema::describe_quorum_request::{DescribeQuorumRequest, PartitionData
 use ottla_schema::describe_quorum_response::DescribeQuorumResponse;
 use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_schema::remove_raft_voter_response::RemoveRaftVoterResponse;
-use std::collections::{BTreeMap, BTreeSet};
+use ottla_schema::vote_request;
+use ottla_schema::vote_request::{PartitionData as Candidacy, VoteRequest};
+use ottla_schema::vote_response::VoteResponse;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -25,7 +27,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// The port of the controller's listener.
-const CONTROLLER_PORT: u16 = 9093;
+pub const CONTROLLER_PORT: u16 = 9093;
 /// Time limit for all brokers to have a decision, once the cluster is healthy.
 const PATIENCE: Duration = Duration::from_secs(25);
 
@@ -65,6 +67,14 @@ pub fn separate() -> &'static [HostId] {
         Voters::One => &[CONTROLLER],
         Voters::Three => &[100, 101, 102],
         Voters::Five => &[100, 101, 102, 103, 104],
+    }
+}
+
+/// All hosts that are controllers.
+pub fn all() -> &'static [HostId] {
+    match separate() {
+        [] => brokers(),
+        separate => separate,
     }
 }
 
@@ -116,7 +126,7 @@ pub fn folder(node: HostId) -> PathBuf {
 }
 
 /// The id of the controller's log dir.
-fn directory(node: HostId) -> Option<Uuid> {
+pub fn directory(node: HostId) -> Option<Uuid> {
     let text = std::fs::read_to_string(log_dirs::of_host(node).join("meta.properties")).ok()?;
     Uuid::parse(text.lines().find_map(|line| line.strip_prefix("directory.id="))?)
 }
@@ -241,20 +251,26 @@ pub async fn keep_deciding(history: Arc<History>, stop: watch::Receiver<bool>) {
     }
 }
 
-/// Checks that no two nodes ever name different leaders for one epoch.
-pub async fn watch_leaders(history: Arc<History>) {
-    let mut leaders = BTreeMap::new();
-    loop {
-        for node in nodes() {
-            let text = std::fs::read_to_string(folder(*node).join("quorum-state")).unwrap_or_default();
-            let Some(state) = QuorumState::parse(&text).filter(|state| state.leader_id >= 0) else {
-                continue;
-            };
-            let (epoch, leader) = (state.leader_epoch, state.leader_id);
-            if *leaders.entry(epoch).or_insert(leader) != leader {
-                return history.wrong(format_args!("epoch {epoch} of the metadata log has two leaders"));
-            }
-        }
-        sleep(Duration::from_millis(250)).await;
+/// Asks a voter for the vote that it has just given to another candidate, in the name of a third controller. The wiretap
+/// checks the response.
+pub async fn ask_as_rival(voter: HostId, mut candidacy: Candidacy) {
+    let is_third = |node: &&HostId| **node != voter && i32::from(**node) != candidacy.replica_id;
+    let Some(rival) = all().iter().find(is_third) else {
+        return;
+    };
+    candidacy.replica_id = (*rival).into();
+    candidacy.replica_directory_id = directory(*rival).unwrap_or(Uuid::ZERO);
+    let request = VoteRequest {
+        cluster_id: None,
+        voter_id: voter.into(),
+        topics: vec![vote_request::TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![candidacy],
+        }],
+    };
+    let mut client = Client::new("rival", "");
+    client.port = CONTROLLER_PORT;
+    while client.ask::<_, VoteResponse>(voter.into(), &request, 2).await.is_err() {
+        sleep(Duration::from_millis(100)).await;
     }
 }

@@ -8,6 +8,8 @@ use crate::damage::{Damage, take_copy};
 use crate::history::History;
 use crate::log_dirs;
 use crate::movers::Mover;
+use crate::quorum_checks::QuorumChecks;
+use crate::run::Focus;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, hosts, net};
 use std::io;
@@ -34,6 +36,7 @@ enum Kind {
     ChangedDisk,
     ControllersLosePower,
     ChangedVoters,
+    RivalCandidate,
 }
 
 const KINDS: [Kind; 14] = [
@@ -53,6 +56,20 @@ const KINDS: [Kind; 14] = [
     Kind::ChangedVoters,
 ];
 
+/// The kinds for `Focus::Quorum`.
+const KINDS_OF_QUORUM: [Kind; 10] = [
+    Kind::Death,
+    Kind::DeathWithinAChange,
+    Kind::PowerFailure,
+    Kind::PowerFailureWithinAChange,
+    Kind::CleanStop,
+    Kind::Standstill,
+    Kind::Cut,
+    Kind::ControllersLosePower,
+    Kind::ChangedVoters,
+    Kind::RivalCandidate,
+];
+
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
 fn some_kinds() -> Vec<Kind> {
@@ -62,8 +79,13 @@ fn some_kinds() -> Vec<Kind> {
     // A voter of a static quorum must keep its metadata log.
     let loses_metadata = [Kind::Damage];
     let voters = Voters::of_this_run();
-    let possible = KINDS
-        .into_iter()
+    let all: &[Kind] = match Focus::of_this_run() {
+        Focus::Partitions => &KINDS,
+        Focus::Quorum => &KINDS_OF_QUORUM,
+    };
+    let possible = all
+        .iter()
+        .copied()
         .filter(|kind| voters.can_change() || !needs_quorum.contains(kind))
         .filter(|kind| voters != Voters::Combined || !loses_metadata.contains(kind))
         .filter(|kind| !is_alone() || !needs_others.contains(kind))
@@ -82,6 +104,7 @@ fn some_kinds() -> Vec<Kind> {
 pub struct Faults {
     pub cluster: Arc<Cluster>,
     pub history: Arc<History>,
+    pub quorum: Arc<QuorumChecks>,
     /// The only broker whose power or disks may fail. Records are acknowledged once two brokers have them in the page
     /// cache, so they would be lost if both lost power.
     pub weak: HostId,
@@ -121,8 +144,8 @@ impl Faults {
     }
 
     async fn one(&self, kind: Kind) {
-        let any_node = any(nodes());
-        let may_fail = any(&[&[self.weak], controllers::separate()].concat());
+        let any_node = self.victim(nodes());
+        let may_fail = self.victim(&[&[self.weak], controllers::separate()].concat());
         match kind {
             Kind::Death => self.die(any_node).await,
             Kind::DeathWithinAChange => self.die_within_a_change(any_node),
@@ -135,10 +158,18 @@ impl Faults {
             Kind::Damage => self.damage(self.weak).await,
             Kind::ControllersLosePower => self.controllers_lose_power().await,
             Kind::ChangedVoters => self.change_voters().await,
+            Kind::RivalCandidate => self.rival_candidate().await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
             Kind::FailedDir => self.fail_dir(self.weak).await.expect("the folders of a log dir"),
             Kind::ChangedDisk => self.change_disk(self.weak).await.expect("the folders of a log dir"),
         }
+    }
+
+    /// One of these nodes. With the focus on the quorum, it is often the active controller.
+    fn victim(&self, among: &[HostId]) -> HostId {
+        let leader = self.quorum.leader().filter(|leader| among.contains(leader));
+        let leader = leader.filter(|_| Focus::of_this_run() == Focus::Quorum && chance::once_in(3));
+        leader.unwrap_or_else(|| any(among))
     }
 
     async fn back(&self, node: HostId) {
@@ -339,7 +370,8 @@ impl Faults {
         if !all_are_voters().await {
             return;
         }
-        let node = any(controllers::separate());
+        let node = self.victim(controllers::separate());
+        self.quorum.voters_change();
         // Never both in one run. A broker may go on forwarding a removal for a minute, and with a lost disk that could
         // cost the majority.
         if self.replaces_disks_of_voters {
@@ -347,6 +379,34 @@ impl Faults {
         } else {
             membership.remove(node).await;
         }
+    }
+
+    /// Causes an election. The first voter does not learn its result, may restart, and is asked by a second candidate.
+    /// Elections hardly ever have two candidates by themselves, because of the pre-vote.
+    async fn rival_candidate(&self) {
+        let Some(leader) = self.quorum.leader() else { return };
+        let mut granted = self.quorum.granted.subscribe();
+        let rival = async {
+            let Ok((voter, candidacy)) = granted.recv().await else {
+                return;
+            };
+            self.history
+                .note(format_args!("{voter} has voted, and a rival asks it"));
+            nodes()
+                .iter()
+                .filter(|node| **node != voter)
+                .for_each(|node| net::cut(*node, voter));
+            if chance::once_in(2) {
+                self.cluster.kill(voter).await;
+                self.cluster.start(voter);
+            }
+            controllers::ask_as_rival(voter, candidacy).await;
+        };
+        let rival = async {
+            let _ = timeout(Duration::from_secs(5), rival).await;
+            net::mend_all();
+        };
+        tokio::join!(self.die(leader), rival);
     }
 
     async fn stop_cleanly(&self, node: HostId) {
@@ -366,7 +426,7 @@ impl Faults {
 
     /// Cuts some links in one or both directions, and restores all of them together.
     async fn cut(&self) {
-        let (one, other) = (any(nodes()), any(nodes()));
+        let (one, other) = (self.victim(nodes()), any(nodes()));
         let mut links = vec![(one, other)];
         match chance::below(3) {
             0 => {}

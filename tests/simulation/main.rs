@@ -4,6 +4,7 @@
 //!     cargo test --features simulation --test simulation                     # the usual number of seeds
 //!     cargo test --features simulation --test simulation -- --seed 7         # one seed, with all its events
 //!     cargo test --features simulation --test simulation -- --from 1000 --seeds 5000
+//!     cargo test --features simulation --test simulation -- --quorum         # longer seeds, with faults of controllers
 //!     cargo test --features simulation --test simulation -- --break-rules    # checks that the checker notices errors
 //!
 //! `scripts/simulate` runs for hours. Each seed runs in its own process, so that no state is left over from another
@@ -21,6 +22,7 @@ mod history;
 mod late;
 mod log_dirs;
 mod movers;
+mod quorum_checks;
 mod randomness;
 mod readers;
 mod replicas;
@@ -29,8 +31,10 @@ mod seeds;
 mod stories;
 mod topics;
 mod transactions;
+mod wiretap;
 mod writers;
 
+use crate::run::Focus;
 use crate::seeds::Extent;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -42,6 +46,12 @@ fn main() -> ExitCode {
         arguments.get(at + 1)?.parse::<u64>().ok()
     };
     let has = |name: &str| arguments.iter().any(|argument| argument == name);
+    let focus = if has("--quorum") {
+        Focus::Quorum
+    } else {
+        Focus::Partitions
+    };
+    focus.choose();
     let story = arguments.iter().position(|argument| argument == "--story");
     if let Some(name) = story.and_then(|at| arguments.get(at + 1)) {
         let Some(story) = stories::named(name) else {

@@ -10,6 +10,7 @@ use crate::faults::Faults;
 use crate::history::History;
 use crate::log_dirs;
 use crate::movers::Mover;
+use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
 use crate::stories::Story;
@@ -17,13 +18,14 @@ use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
 use crate::transactions::{Transactional, Written};
+use crate::wiretap;
 use crate::writers::Writer;
 use ottla_base::system::simulated::{chance, disk, hosts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -32,10 +34,43 @@ use tracing_subscriber::filter::LevelFilter;
 
 const TRANSACTIONAL: i32 = 2;
 const GROUPS: i32 = 2;
-/// Faults happen during this time. The cluster is healthy for the rest of the simulated minute.
-const RAGE: Duration = Duration::from_secs(45);
 /// Time limit for clients to finish after the last fault.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+static FOCUS: OnceLock<Focus> = OnceLock::new();
+
+/// What the seeds of a run test most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Focus {
+    /// Many clients, and faults of all kinds.
+    Partitions,
+    /// Three or five controllers, which most faults hit. There are few clients, so that virtual time passes faster.
+    Quorum,
+}
+
+impl Focus {
+    /// Must be called before anything reads the choice.
+    pub fn choose(self) {
+        FOCUS.get_or_init(|| self);
+    }
+
+    pub fn of_this_run() -> Focus {
+        *FOCUS.get_or_init(|| Focus::Partitions)
+    }
+
+    /// How long faults happen. Afterwards the cluster is healthy while it is checked.
+    fn time_of_faults(self) -> Duration {
+        match self {
+            Focus::Partitions => Duration::from_secs(45),
+            Focus::Quorum => Duration::from_secs(180),
+        }
+    }
+
+    /// About how many minutes a seed simulates.
+    pub fn minutes(self) -> u64 {
+        self.time_of_faults().as_secs().div_ceil(60)
+    }
+}
 
 /// Time limit for reads that wait for the end of a transaction. A single node may have lost the end marker, and then
 /// the transaction is open until it times out.
@@ -106,6 +141,10 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
 }
 
 fn choose_layout(seed: u64, story: Option<&Story>) {
+    if Focus::of_this_run() == Focus::Quorum {
+        log_dirs::choose(1);
+        return [Voters::Three, Voters::Five, Voters::Three, Voters::Combined][seed as usize % 4].choose();
+    }
     // Every fifth seed simulates a single node.
     let by_seed = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
     story.map_or(by_seed, |story| story.shape).choose();
@@ -140,6 +179,8 @@ fn folder(seed: u64) -> PathBuf {
 }
 
 async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story>) {
+    let quorum = Arc::new(QuorumChecks::new(history.clone()));
+    wiretap::listen(quorum.clone());
     nodes().iter().for_each(|node| cluster.start(*node));
     for topic in topics::ALL {
         topic.create().await;
@@ -154,15 +195,15 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
     let disks = tokio::spawn(write_back(cluster.clone()));
-    let leaders = tokio::spawn(controllers::watch_leaders(history.clone()));
     let faults = Faults {
         cluster: cluster.clone(),
         history: history.clone(),
+        quorum,
         weak: brokers()[chance::below(brokers().len() as u64) as usize],
         replaces_disks_of_voters: chance::once_in(2),
         changing_voters: tokio::sync::Mutex::default(),
     };
-    faults.rage(RAGE).await;
+    faults.rage(Focus::of_this_run().time_of_faults()).await;
     history.note("all is well again");
     stop.send_replace(true);
     let Ok(transactions) = timeout(PATIENCE, clients.end()).await else {
@@ -183,7 +224,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
         }
     }
     check_quorum(&cluster, &history).await;
-    [supervisor, disks, leaders].iter().for_each(|task| task.abort());
+    [supervisor, disks].iter().for_each(|task| task.abort());
     for node in nodes() {
         cluster.stop(*node).await;
     }
@@ -219,7 +260,11 @@ impl Clients {
             busy: BTreeSet::new(),
         };
         let own = hosts::current().expect("the host of the clients");
-        for number in 0..TRANSACTIONAL {
+        let most = match Focus::of_this_run() {
+            Focus::Partitions => usize::MAX,
+            Focus::Quorum => 1,
+        };
+        for number in (0..TRANSACTIONAL).take(most) {
             let writer = Transactional {
                 name: format!("t{number}"),
                 history: history.clone(),
@@ -229,7 +274,7 @@ impl Clients {
         }
         // The first partition has two writers.
         let written = all_partitions().filter(|partition| partition.topic != &PARTS);
-        for (number, partition) in [NUMBERS.partition(0)].into_iter().chain(written).enumerate() {
+        for (number, partition) in [NUMBERS.partition(0)].into_iter().chain(written).take(most).enumerate() {
             let writer = Writer {
                 name: format!("w{number}"),
                 partition,
@@ -237,14 +282,14 @@ impl Clients {
             };
             clients.add(writer.name.clone(), writer.run(stopping.clone()));
         }
-        for number in 0..GROUPS {
+        for number in (0..GROUPS).take(most) {
             let committer = Committer {
                 group: format!("g{number}"),
                 history: history.clone(),
             };
             clients.add(committer.group.clone(), committer.run(stopping.clone()));
         }
-        for partition in all_partitions() {
+        for partition in all_partitions().take(most) {
             let reader = keep_reading(partition, history.clone(), stopping.clone());
             clients.add(format!("reader of {partition}"), reader);
         }

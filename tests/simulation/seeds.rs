@@ -1,5 +1,6 @@
 //! Runs many seeds in parallel, one per core.
 
+use crate::run::Focus;
 use crate::stories;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -23,6 +24,23 @@ const RULES: [&str; 10] = [
     "EndAbandoned",
     "CopyDoubtful",
 ];
+/// The same for `Focus::Quorum`. The quorum's own simulation in `ottla-decisions` covers its other rules, too.
+const RULES_OF_QUORUM: [&str; 14] = [
+    "NeedMajority",
+    "VoteOnce",
+    "RememberVotes",
+    "CompareLogsInVotes",
+    "FlushQuorumState",
+    "FlushAtStart",
+    "FlushBeforeFetching",
+    "FlushBeforeCounting",
+    "CompareEpochsInFetches",
+    "CheckDirectoryIds",
+    "CommitOwnEpoch",
+    "OneVoterChangeAtATime",
+    "CommitBeforeVoterChange",
+    "TruncateVoterSets",
+];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
 const RULES_OF_STORIES: [(&str, &str); 4] = [
     ("FlushCuts", "torn-batch-returns"),
@@ -30,13 +48,15 @@ const RULES_OF_STORIES: [(&str, &str); 4] = [
     ("RegisterFirst", "early-coordinator"),
     ("CopyCompacted", "marker-compacted-away"),
 ];
-/// A switched-off rule must cause a failure within this many seeds.
-const NOTICED_WITHIN: u64 = 400;
 
 /// When to stop.
 pub enum Extent {
     Seeds(u64),
     Time(Duration),
+}
+
+fn focus_option() -> Option<&'static str> {
+    (Focus::of_this_run() == Focus::Quorum).then_some("--quorum")
 }
 
 /// Runs one seed and returns its output, as an error if it failed.
@@ -48,7 +68,7 @@ fn judge(seed: u64, without: Option<&str>) -> Result<Vec<u8>, String> {
 fn run_alone(what: &[&str], without: Option<&str>) -> Result<Vec<u8>, String> {
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new(program);
-    command.arg("--quiet").args(what);
+    command.arg("--quiet").args(what).args(focus_option());
     if let Some(rule) = without {
         command.env("OTTLA_WITHOUT", rule);
     }
@@ -102,14 +122,14 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
             done.fetch_add(1, Ordering::Relaxed);
             if let Err(why) = judged {
                 println!("seed {seed} failed:\n{why}");
-                println!("again: cargo test --features simulation --test simulation -- --seed {seed}\n");
+                let focus = focus_option().unwrap_or_default();
+                println!("again: cargo test --features simulation --test simulation -- --seed {seed} {focus}\n");
                 failed.lock().expect("nobody panics with it").push(seed);
             }
         }
     });
     let (failed, done) = (failed.into_inner().expect("nobody panics with it"), done.into_inner());
-    // Each seed simulates one minute of a cluster.
-    let hours = done as f64 / 60.0;
+    let hours = (done * Focus::of_this_run().minutes()) as f64 / 60.0;
     println!(
         "simulation: {done} seeds, {hours:.1} hours of clusters, {} failed {failed:?}",
         failed.len()
@@ -159,13 +179,16 @@ fn break_rules_of_stories() -> usize {
 
 /// Tests the checker itself: with each rule switched off, some seed or story must fail.
 pub fn break_rules(from: u64) -> ExitCode {
-    let mut unnoticed = break_rules_of_stories();
-    for rule in RULES {
+    let (rules, most_seeds, mut unnoticed): (&[&str], _, _) = match Focus::of_this_run() {
+        Focus::Partitions => (&RULES, 400, break_rules_of_stories()),
+        Focus::Quorum => (&RULES_OF_QUORUM, 100, 0),
+    };
+    for rule in rules {
         let (next, noticed) = (AtomicU64::new(from), Mutex::new(None));
         on_all_cores(|| {
             while noticed.lock().expect("nobody panics with it").is_none() {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= from + NOTICED_WITHIN {
+                if seed >= from + most_seeds {
                     return;
                 }
                 if judge(seed, Some(rule)).is_err() {
@@ -176,7 +199,7 @@ pub fn break_rules(from: u64) -> ExitCode {
         match noticed.into_inner().expect("nobody panics with it") {
             Some(seed) => println!("without {rule}: noticed by seed {seed}"),
             None => {
-                println!("without {rule}: NOT noticed by {NOTICED_WITHIN} seeds");
+                println!("without {rule}: NOT noticed by {most_seeds} seeds");
                 unnoticed += 1;
             }
         }

@@ -12,7 +12,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
@@ -30,6 +30,11 @@ static NET: Mutex<Net> = Mutex::new(Net {
 /// Notifies waiting tasks that cut links work again.
 static MENDED: Notify = Notify::const_new();
 
+static TAP: OnceLock<Tap> = OnceLock::new();
+
+/// Gets the addresses of sender and receiver, and the bytes.
+type Tap = Box<dyn Fn(SocketAddr, SocketAddr, &[u8]) + Send + Sync>;
+
 struct Net {
     listeners: BTreeMap<SocketAddr, Arc<Door>>,
     /// Cut links, as pairs of sender and receiver.
@@ -42,11 +47,17 @@ pub fn address_of(host: HostId) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, host).into()
 }
 
-fn host_at(address: IpAddr) -> HostId {
+/// The host that has this IP address.
+pub fn host_at(address: IpAddr) -> HostId {
     match address {
         IpAddr::V4(address) => address.octets()[3],
         IpAddr::V6(_) => 0,
     }
+}
+
+/// Shows `watch` all bytes at the moment when they are sent. Only the first call has an effect.
+pub fn tap(watch: Tap) {
+    TAP.get_or_init(|| watch);
 }
 
 /// Cuts the link from one host to another. The other direction still works.
@@ -192,6 +203,9 @@ impl TcpStream {
             .push_back((due, Bytes::copy_from_slice(&bytes[..written])));
         flow.size += written;
         drop(flow);
+        if let Some(watch) = TAP.get() {
+            watch(self.addresses[0], self.addresses[1], &bytes[..written]);
+        }
         self.outgoing.sent.notify_one();
         Ok(written)
     }

@@ -1,0 +1,128 @@
+//! Reads the requests and responses on the controllers' listeners, and hands votes and fetches to `quorum_checks`.
+
+use crate::cluster::CLIENTS;
+use crate::controllers::CONTROLLER_PORT;
+use crate::quorum_checks::QuorumChecks;
+use bytes::{Buf, Bytes, BytesMut};
+use ottla_base::protocol::header;
+use ottla_base::protocol::header::Prefix;
+use ottla_base::system::simulated::net;
+use ottla_base::system::simulated::net::host_at;
+use ottla_schema::Message;
+use ottla_schema::fetch_request::{FetchPartition, FetchRequest};
+use ottla_schema::fetch_response::FetchResponse;
+use ottla_schema::vote_request::{PartitionData as Candidacy, VoteRequest};
+use ottla_schema::vote_response::VoteResponse;
+use ottla_schema::wire::Reader;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+/// A request that waits for its response.
+enum Asked {
+    Vote(Candidacy),
+    Fetch(FetchPartition),
+}
+
+struct Wiretap {
+    checks: Arc<QuorumChecks>,
+    /// The beginnings of frames, by sender and receiver.
+    incomplete: BTreeMap<(SocketAddr, SocketAddr), BytesMut>,
+    /// Requests with their versions, by the address of their sender. Each connection has at most one.
+    asked: BTreeMap<SocketAddr, (Asked, i16)>,
+}
+
+pub fn listen(checks: Arc<QuorumChecks>) {
+    let wiretap = Mutex::new(Wiretap {
+        checks,
+        incomplete: BTreeMap::new(),
+        asked: BTreeMap::new(),
+    });
+    net::tap(Box::new(move |from, to, bytes| {
+        if from.port() == CONTROLLER_PORT || to.port() == CONTROLLER_PORT {
+            wiretap.lock().expect("nobody panics with it").sent(from, to, bytes);
+        }
+    }));
+}
+
+impl Wiretap {
+    fn sent(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
+        let mut buffer = self.incomplete.remove(&(from, to)).unwrap_or_default();
+        buffer.extend_from_slice(bytes);
+        while let Some(frame) = take_frame(&mut buffer) {
+            if to.port() == CONTROLLER_PORT {
+                self.request(from, frame);
+            } else {
+                self.response(from, to, frame);
+            }
+        }
+        if !buffer.is_empty() {
+            self.incomplete.insert((from, to), buffer);
+        }
+    }
+
+    fn request(&mut self, from: SocketAddr, frame: Bytes) {
+        let prefix = Prefix::read(&frame).expect("a request header");
+        let sender = host_at(from.ip());
+        let asked = match prefix.key {
+            VoteRequest::KEY => {
+                let mut request: VoteRequest = read_request(frame, prefix.version);
+                let candidacy = request.topics.remove(0).partitions.remove(0);
+                if sender != CLIENTS {
+                    self.checks.asks_for_vote(sender, &candidacy);
+                }
+                Asked::Vote(candidacy)
+            }
+            FetchRequest::KEY => {
+                let mut request: FetchRequest = read_request(frame, prefix.version);
+                let position = request.topics.remove(0).partitions.remove(0);
+                self.checks.fetches(sender, &position);
+                Asked::Fetch(position)
+            }
+            _ => return drop(self.asked.remove(&from)),
+        };
+        self.asked.insert(from, (asked, prefix.version));
+    }
+
+    fn response(&mut self, from: SocketAddr, to: SocketAddr, frame: Bytes) {
+        let sender = host_at(from.ip());
+        match self.asked.remove(&to) {
+            Some((Asked::Vote(candidacy), version)) => {
+                let response: VoteResponse = read_response(frame, version);
+                let mut votes = response.topics.iter().flat_map(|topic| &topic.partitions);
+                if votes.any(|vote| vote.vote_granted) && !candidacy.pre_vote {
+                    self.checks.votes(sender, &candidacy);
+                }
+            }
+            Some((Asked::Fetch(position), version)) => {
+                let response: FetchResponse = read_response(frame, version);
+                let mut all = response.responses.iter().flat_map(|topic| &topic.partitions);
+                if let Some(data) = all.find(|data| data.error_code == 0) {
+                    self.checks.leads(sender, position.current_leader_epoch, data);
+                }
+            }
+            None => {}
+        }
+    }
+}
+
+fn take_frame(buffer: &mut BytesMut) -> Option<Bytes> {
+    let size = u32::from_be_bytes(*buffer.first_chunk()?) as usize;
+    if buffer.len() < 4 + size {
+        return None;
+    }
+    buffer.advance(4);
+    Some(buffer.split_to(size).freeze())
+}
+
+/// Nodes of the same release use only flexible versions with each other.
+fn read_request<Q: Message>(frame: Bytes, version: i16) -> Q {
+    let mut reader = Reader::new(frame);
+    header::client_id(&mut reader, true).expect("a request header");
+    Q::decode(&mut reader, version).expect("a request")
+}
+
+/// The header has a correlation id and no tagged fields.
+fn read_response<A: Message>(frame: Bytes, version: i16) -> A {
+    A::decode(&mut Reader::new(frame.slice(5..)), version).expect("a response")
+}
