@@ -13,7 +13,7 @@ use crate::movers::Mover;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
-use crate::stories::Story;
+use crate::stories::{Layout, Story};
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
@@ -92,7 +92,10 @@ static PANICKED: AtomicBool = AtomicBool::new(false);
 
 pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     chance::begin(seed);
-    choose_layout(seed, story);
+    let layout = story.map_or_else(|| layout_of(seed), |story| story.layout);
+    layout.shape.choose();
+    log_dirs::choose(layout.log_dirs);
+    layout.voters.choose();
     std::thread::spawn(|| {
         std::thread::sleep(LONGEST);
         println!("it does not come to an end");
@@ -140,29 +143,34 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn choose_layout(seed: u64, story: Option<&Story>) {
+fn layout_of(seed: u64) -> Layout {
     if Focus::of_this_run() == Focus::Quorum {
-        log_dirs::choose(1);
-        return [Voters::Three, Voters::Five, Voters::Three, Voters::Combined][seed as usize % 4].choose();
+        return Layout {
+            shape: Shape::Cluster,
+            log_dirs: 1,
+            voters: [Voters::Three, Voters::Five, Voters::Three, Voters::Combined][seed as usize % 4],
+        };
     }
     // Every fifth seed simulates a single node.
-    let by_seed = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
-    story.map_or(by_seed, |story| story.shape).choose();
+    let shape = if seed % 5 == 4 { Shape::Alone } else { Shape::Cluster };
     // In every third seed, brokers have two or three log dirs.
-    let by_seed = match seed % 6 {
+    let log_dirs = match seed % 6 {
         0 => 2,
         3 => 3,
         _ => 1,
     };
-    log_dirs::choose(story.map_or(by_seed, |story| story.log_dirs));
     let voters = match seed % 7 {
-        _ if story.is_some() || is_alone() => Voters::One,
+        _ if shape == Shape::Alone => Voters::One,
         0 | 1 => Voters::One,
         2 | 3 => Voters::Three,
         4 | 5 => Voters::Combined,
         _ => Voters::Five,
     };
-    voters.choose();
+    Layout {
+        shape,
+        log_dirs,
+        voters,
+    }
 }
 
 /// Uses memory if the system has `/dev/shm`, because a simulated disk needs no real one.

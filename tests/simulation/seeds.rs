@@ -145,7 +145,7 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
 pub fn tell_stories() -> ExitCode {
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     on_all_cores(|| {
-        while let Some(story) = stories::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(story) = stories::all().nth(next.fetch_add(1, Ordering::Relaxed)) {
             let name = story.name;
             if let Err(why) = run_alone(&["--story", name], None) {
                 println!("{why}again: cargo test --features simulation --test simulation -- --story {name}\n");
@@ -156,7 +156,7 @@ pub fn tell_stories() -> ExitCode {
     let failed = failed.into_inner().expect("nobody panics with it");
     println!(
         "simulation: {} stories, {} failed {failed:?}",
-        stories::ALL.len(),
+        stories::all().count(),
         failed.len()
     );
     if break_rules_of_stories() == 0 && failed.is_empty() {

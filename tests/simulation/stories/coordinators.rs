@@ -1,0 +1,256 @@
+//! Stories about the offsets of groups, and about transactions.
+
+use crate::cluster::CONTROLLER;
+use crate::committers::Committer;
+use crate::damage::{Damage, take_copy};
+use crate::readers::read_all;
+use crate::replicas;
+use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
+use crate::topics::PARTS;
+use crate::transactions::Transactional;
+use ottla_base::system::simulated::{disk, net};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+pub const ALL: &[Story] = &[
+    story("lost-page-of-offsets", ALONE, |stage| {
+        Box::pin(lost_page_of_offsets(stage))
+    }),
+    story("flipped-bit-in-offsets", CLUSTER, |stage| {
+        Box::pin(flipped_bit_in_offsets(stage))
+    }),
+    story("flipped-offset-in-offsets", CLUSTER, |stage| {
+        Box::pin(flipped_offset_in_offsets(stage))
+    }),
+    story("damaged-coordinator-starts-first", CLUSTER, |stage| {
+        Box::pin(damaged_coordinator_starts_first(stage))
+    }),
+    story("transaction-left-alone", CLUSTER, |stage| {
+        Box::pin(transaction_left_alone(stage))
+    }),
+    story("marker-for-a-dead-machine", CLUSTER, |stage| {
+        Box::pin(marker_for_a_dead_machine(stage))
+    }),
+    story("early-coordinator", CLUSTER, |stage| Box::pin(early_coordinator(stage))),
+    story("marker-compacted-away", CLUSTER, |stage| {
+        Box::pin(marker_compacted_away(stage))
+    }),
+    story("lost-marker", ALONE, |stage| Box::pin(lost_marker(stage))),
+    story("lost-transaction", ALONE, |stage| Box::pin(lost_transaction(stage))),
+    story("transaction-lost-after-a-clean-stop", ALONE, |stage| {
+        Box::pin(transaction_lost_after_a_clean_stop(stage))
+    }),
+];
+
+/// A page is lost in the only replica of `__consumer_offsets`: the readable part still counts, and groups keep working.
+async fn lost_page_of_offsets(stage: &Stage) {
+    let group = || Committer {
+        group: "group".into(),
+        history: stage.history.clone(),
+    };
+    if timeout(PATIENCE, group().commit_often(100)).await.is_err() {
+        stage.history.wrong("the group cannot commit");
+    }
+    stage.cluster.kill(1).await;
+    disk::note_loss(1);
+    stage.damage(Damage::LostPage, 1, "__consumer_offsets");
+    stage.cluster.start(1);
+    if timeout(PATIENCE, group().commit_often(1)).await.is_err() {
+        stage
+            .history
+            .wrong("after a power failure the group cannot commit any more");
+    }
+}
+
+/// The only commit of a group is damaged on one replica, which then becomes the coordinator.
+async fn flipped_bit_in_offsets(stage: &Stage) {
+    stage.commit(1).await;
+    stage.let_lead(1).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    // The first time, the broker finds the damage and steps aside.
+    for _ in 0..2 {
+        stage.let_lead(3).await;
+        sleep(Duration::from_secs(5)).await;
+    }
+    stage.expect_commit(1).await;
+}
+
+/// A batch in a closed segment of the next coordinator seems to lie beyond the end of the log.
+async fn flipped_offset_in_offsets(stage: &Stage) {
+    // Compaction leaves several batches in the first segment, one for each group.
+    for group in ["a", "b", "c", "d"] {
+        let (group, history) = (group.into(), stage.history.clone());
+        Committer { group, history }.commit_often(1).await;
+    }
+    // The next commit begins a new segment.
+    sleep(Duration::from_secs(6)).await;
+    stage.commit(3).await;
+    stage.let_lead(1).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::FlippedOffset, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.expect_commit(3).await;
+}
+
+/// The whole cluster stops, and the replica with a damaged commit leads alone for a while.
+async fn damaged_coordinator_starts_first(stage: &Stage) {
+    stage.commit(1).await;
+    stage.let_lead(3).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(5)).await;
+    stage.cluster.start(1);
+    stage.cluster.start(2);
+    stage.expect_commit(1).await;
+}
+
+/// A transaction times out while its coordinator cannot write to its log.
+async fn transaction_left_alone(stage: &Stage) {
+    stage.let_lead(1).await;
+    desert(stage, Duration::from_secs(10)).await;
+    stage.cluster.kill(2).await;
+    stage.cluster.kill(3).await;
+    sleep(Duration::from_secs(15)).await;
+    stage.cluster.start(2);
+    stage.cluster.start(3);
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+    }
+}
+
+/// The leader of a partition stops answering just before a coordinator on another broker sends it markers.
+async fn marker_for_a_dead_machine(stage: &Stage) {
+    // Enough of them to reach every coordinator and partition. The last ones time out before broker 3 is fenced.
+    for number in 0..30 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(2)).await;
+    }
+    for other in [1, 2, CONTROLLER] {
+        net::cut(other, 3);
+    }
+    sleep(Duration::from_secs(10)).await;
+    for partition in PARTS.all_partitions() {
+        if timeout(Duration::from_secs(5), read_all(partition, &stage.history))
+            .await
+            .is_err()
+        {
+            stage
+                .history
+                .wrong(format_args!("{partition} still waits for a marker"));
+        }
+    }
+    net::mend_all();
+}
+
+/// A transaction coordinator loses its last records in a power failure, and is back before the controller has noticed.
+/// A transaction has timed out meanwhile, but the broker must not abort it in its old leader epoch.
+async fn early_coordinator(stage: &Stage) {
+    let desert = |name, timeout| desert_as(stage, name, timeout);
+    desert("first".into(), PATIENCE).await;
+    stage.let_lead(1).await;
+    desert("early".into(), Duration::from_secs(3)).await;
+    take_copy(1).await.expect("a copy");
+    // Enough transactional ids to reach both partitions of `__transaction_state`.
+    for number in 0..4 {
+        desert(format!("lost-{number}"), PATIENCE).await;
+    }
+    stage.cluster.kill(CONTROLLER).await;
+    stage.cluster.kill(1).await;
+    disk::note_loss(1);
+    stage.damage(Damage::OldPartitions, 1, "__transaction_state");
+    sleep(Duration::from_secs(3)).await;
+    let ends = || [0, 1].map(|index| replicas::end_of(1, &format!("__transaction_state-{index}")));
+    let before = ends();
+    stage.cluster.start(CONTROLLER);
+    stage.cluster.start(1);
+    // The controller refuses the registration until the old session has ended, after three seconds.
+    sleep(Duration::from_secs(2)).await;
+    if ends() != before {
+        stage
+            .history
+            .wrong("a broker has written records before it was registered");
+    }
+    stage.let_lead(1).await;
+}
+
+/// A follower has the record of an open transaction. It stays away until the leader has aborted the transaction and
+/// compacted its marker.
+async fn marker_compacted_away(stage: &Stage) {
+    stage.let_lead(1).await;
+    // Several, because a simulated producer sometimes gives up before it has sent its record.
+    for number in 0..3 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(3)).await;
+    }
+    stage.cluster.stop(3).await;
+    // Twice as long as `delete.retention.ms`. The new records make the logs roll.
+    for _ in 0..20 {
+        for partition in PARTS.all_partitions() {
+            stage.write(partition, 5).await;
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+        let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+        if read.is_ok_and(|all| all.values().any(|value| value.starts_with("deserter"))) {
+            stage.history.wrong(format_args!("{partition} shows an aborted record"));
+        }
+    }
+}
+
+/// The only replica of a partition loses the marker of a transaction that its coordinator has already completed.
+async fn lost_marker(stage: &Stage) {
+    desert(stage, Duration::from_secs(2)).await;
+    take_copy(1).await.expect("a copy");
+    // Meanwhile the transaction times out, and the coordinator writes its marker.
+    sleep(Duration::from_secs(5)).await;
+    lose(stage, Damage::OldPartitions, PARTS.name).await;
+}
+
+/// The only coordinator forgets a transaction that is still open in a partition.
+async fn lost_transaction(stage: &Stage) {
+    desert(stage, Duration::from_secs(600)).await;
+    lose(stage, Damage::MissingPartitions, "__transaction_state").await;
+}
+
+/// The same after a clean stop, so that the partition with the open transaction has no reason to doubt its markers.
+async fn transaction_lost_after_a_clean_stop(stage: &Stage) {
+    for number in 0..3 {
+        desert_as(stage, format!("deserter-{number}"), Duration::from_secs(600)).await;
+    }
+    stage.cluster.stop(1).await;
+    stage.damage(Damage::MissingLogs, 1, "__transaction_state");
+    stage.cluster.start(1);
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+    }
+}
+
+/// Begins a transaction and abandons it.
+async fn desert(stage: &Stage, timeout: Duration) {
+    desert_as(stage, "deserter".into(), timeout).await;
+}
+
+async fn desert_as(stage: &Stage, name: String, timeout: Duration) {
+    let history = stage.history.clone();
+    Transactional { name, history }.desert(timeout).await;
+}
+
+/// A single node restarts without some of its records. Consumers with `read_committed` must get past the transaction
+/// that was open in the partition.
+async fn lose(stage: &Stage, damage: Damage, partitions: &str) {
+    stage.cluster.kill(1).await;
+    disk::note_loss(1);
+    stage.damage(damage, 1, partitions);
+    stage.cluster.start(1);
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+    }
+}

@@ -1,0 +1,142 @@
+//! Scripted scenarios ("stories") that random faults would hit only once in thousands of seeds. Each has its own
+//! cluster or single node.
+
+mod coordinators;
+mod partitions;
+
+use crate::admins::Admin;
+use crate::again;
+use crate::client::Client;
+use crate::cluster::{Cluster, Shape};
+use crate::committers::{Committer, committed};
+use crate::controllers::Voters;
+use crate::damage::Damage;
+use crate::history::History;
+use crate::readers::read_all;
+use crate::topics;
+use crate::topics::{NUMBERS, Partition};
+use crate::writers::Writer;
+use ottla_base::system::simulated::hosts::HostId;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time limit for everything that a story waits for.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The nodes and disks of a simulated cluster.
+#[derive(Clone, Copy)]
+pub struct Layout {
+    pub shape: Shape,
+    /// Number of log dirs of each broker.
+    pub log_dirs: usize,
+    pub voters: Voters,
+}
+
+const CLUSTER: Layout = Layout {
+    shape: Shape::Cluster,
+    log_dirs: 1,
+    voters: Voters::One,
+};
+const ALONE: Layout = Layout {
+    shape: Shape::Alone,
+    ..CLUSTER
+};
+const TWO_LOG_DIRS: Layout = Layout { log_dirs: 2, ..CLUSTER };
+
+type Script = for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+
+/// A scripted scenario, and the layout that it needs.
+pub struct Story {
+    pub name: &'static str,
+    pub layout: Layout,
+    tell: Script,
+}
+
+const fn story(name: &'static str, layout: Layout, tell: Script) -> Story {
+    Story { name, layout, tell }
+}
+
+pub fn all() -> impl Iterator<Item = &'static Story> {
+    [partitions::ALL, coordinators::ALL].into_iter().flatten()
+}
+
+pub fn named(name: &str) -> Option<&'static Story> {
+    all().find(|story| story.name == name)
+}
+
+impl Story {
+    pub async fn play(&self, cluster: Arc<Cluster>, history: Arc<History>) {
+        let stage = Stage { cluster, history };
+        (self.tell)(&stage).await;
+    }
+}
+
+/// Helper functions for stories.
+struct Stage {
+    cluster: Arc<Cluster>,
+    history: Arc<History>,
+}
+
+impl Stage {
+    fn writer(&self, partition: Partition) -> Writer {
+        Writer {
+            name: format!("writer-{}", self.history.writers()),
+            partition,
+            history: self.history.clone(),
+        }
+    }
+
+    async fn write(&self, partition: Partition, batches: usize) {
+        let writer = self.writer(partition);
+        let name = writer.name.clone();
+        if timeout(PATIENCE, writer.write(batches)).await.is_err() {
+            self.history
+                .wrong(format_args!("{partition} takes no records of {name}"));
+        }
+    }
+
+    /// Writes batches of exactly `size` bytes. Returns whether all were acknowledged in time.
+    async fn write_sized(&self, partition: Partition, batches: i32, size: usize, patience: Duration) -> bool {
+        let writer = self.writer(partition);
+        timeout(patience, writer.write_sized(batches, size)).await.is_ok()
+    }
+
+    /// Makes this node the leader of all partitions and waits until all replicas are in sync.
+    async fn let_lead(&self, node: HostId) {
+        let mut admin = Admin::new(self.history.clone());
+        admin.others = vec![again::NAME, topics::LONG.name];
+        if timeout(PATIENCE, admin.let_lead(node.into())).await.is_err() {
+            self.history
+                .wrong(format_args!("{node} cannot lead everything with all others in sync"));
+        }
+    }
+
+    async fn judge(&self, partition: Partition) {
+        match timeout(PATIENCE, read_all(partition, &self.history)).await {
+            Ok(all) => self.history.judge(partition, &all),
+            Err(_) => self.history.wrong(format_args!("{partition} cannot be read")),
+        }
+    }
+
+    /// Lets a group commit the offsets from 1 to `last`.
+    async fn commit(&self, last: i64) {
+        let (group, history) = ("group".into(), self.history.clone());
+        Committer { group, history }.commit_often(last).await;
+    }
+
+    async fn expect_commit(&self, offset: i64) {
+        let found = timeout(PATIENCE, committed(&mut Client::new("group", NUMBERS.name), "group")).await;
+        if found != Ok(offset) {
+            self.history
+                .wrong(format_args!("the group has committed {offset}, but is at {found:?}"));
+        }
+    }
+
+    fn damage(&self, damage: Damage, node: HostId, partitions: &str) {
+        let is_hit = |name: &str| name.starts_with(partitions);
+        let done = damage.happen_to(is_hit, &self.cluster, node, &self.history);
+        done.expect("the folder of a node that does not run");
+    }
+}

@@ -1,0 +1,226 @@
+//! Stories about the replicas of ordinary partitions.
+
+use crate::again;
+use crate::again::Recreator;
+use crate::cluster::CONTROLLER;
+use crate::damage::{
+    Damage, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes, take_copy,
+};
+use crate::log_dirs;
+use crate::movers::Mover;
+use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
+use crate::topics;
+use crate::topics::{LATEST, NUMBERS, PARTS};
+use ottla_base::system::simulated::{disk, net};
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub const ALL: &[Story] = &[
+    story("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
+    story("missing-logs", CLUSTER, |stage| Box::pin(missing_logs(stage))),
+    story("lost-page", CLUSTER, |stage| Box::pin(lost_page(stage))),
+    story("replaced-record", CLUSTER, |stage| Box::pin(replaced_record(stage))),
+    story("copied-compacted-log", CLUSTER, |stage| {
+        Box::pin(copied_compacted_log(stage))
+    }),
+    story("topic-created-again", CLUSTER, |stage| {
+        Box::pin(topic_created_again(stage, 20))
+    }),
+    story("empty-topic-created-again", CLUSTER, |stage| {
+        Box::pin(topic_created_again(stage, 0))
+    }),
+    story("old-copy", CLUSTER, |stage| Box::pin(old_copy(stage))),
+    story("largest-batch", CLUSTER, |stage| Box::pin(largest_batch(stage))),
+    story("missing-log-dir", TWO_LOG_DIRS, |stage| {
+        Box::pin(missing_log_dir(stage, false))
+    }),
+    story("unreported-move", TWO_LOG_DIRS, |stage| {
+        Box::pin(missing_log_dir(stage, true))
+    }),
+];
+
+/// The segments of one replica are missing when it restarts, but its checkpoint files still exist.
+async fn missing_logs(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.write(partition, 30).await;
+    sleep(Duration::from_secs(5)).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::MissingLogs, 3, "numbers-0");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A power failure zeroes one page in the middle of the unflushed part of a replica.
+async fn lost_page(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.let_lead(1).await;
+    stage.write(partition, 100).await;
+    stage.cluster.kill(3).await;
+    let lost = lose_page_within_tail(&stage.cluster.folder(3).join(partition.to_string()));
+    if !matches!(lost, Ok(Some(_))) {
+        return stage.history.wrong("the log had no unflushed tail of some pages");
+    }
+    disk::note_loss(3);
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A replica has replaced a record that only it had. Then its power fails, and its disk still has the old record. Each
+/// record fills exactly one page, so the old record fits between its neighbours.
+async fn replaced_record(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    let write = async |records, patience| stage.write_sized(partition, records, PAGE as usize, patience).await;
+    stage.let_lead(3).await;
+    write(5, PATIENCE).await;
+    net::cut(1, 3);
+    net::cut(2, 3);
+    // Until then, the leader may still answer Fetch requests that were already waiting.
+    sleep(Duration::from_secs(1)).await;
+    if write(1, Duration::from_secs(1)).await {
+        stage
+            .history
+            .wrong("a record was acknowledged that other replicas do not have");
+    }
+    stage.cluster.kill(3).await;
+    net::mend_all();
+    let folder = stage.cluster.folder(3);
+    disk::flush_all(&folder).expect("the folder of a node that does not run");
+    write(5, PATIENCE).await;
+    stage.cluster.start(3);
+    stage.let_lead(1).await;
+    stage.cluster.kill(3).await;
+    if !matches!(lose_changed_page(&folder.join(partition.to_string())), Ok(true)) {
+        return stage.history.wrong("everything was flushed that has changed");
+    }
+    disk::note_loss(3);
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A start cuts off half a batch, and the segment is closed without another record. The next power failure must not
+/// bring that half back.
+async fn torn_batch_returns(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    let folder = stage.cluster.folder(1).join(partition.to_string());
+    stage.write(partition, 1).await;
+    stage.cluster.stop(1).await;
+    append_torn_batch(&folder).expect("the folder of a node that does not run");
+    disk::flush_all(&folder).expect("the folder of a node that does not run");
+    stage.cluster.start(1);
+    // Longer than `log.roll.ms`.
+    sleep(Duration::from_secs(10)).await;
+    stage.write(partition, 1).await;
+    stage.cluster.stop(1).await;
+    lose_unflushed_changes(&folder).expect("the folder of a node that does not run");
+    stage.cluster.start(1);
+    stage.judge(partition).await;
+}
+
+/// A replica copies a log whose first records were compacted away, and restarts.
+async fn copied_compacted_log(stage: &Stage) {
+    let partition = LATEST.partition(0);
+    for _ in 0..10 {
+        stage.write(partition, 10).await;
+        sleep(Duration::from_secs(3)).await;
+    }
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::EmptyDisk, 3, "");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+    stage.cluster.stop(3).await;
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A topic is deleted and created again while a broker is offline. The broker's disk does not have the file with the
+/// topic id, so it must not confuse the two. `records` is the number of records in the new topic when the broker
+/// returns.
+async fn topic_created_again(stage: &Stage, records: usize) {
+    let mut recreator = Recreator::new(stage.history.clone());
+    let mut old = recreator.begin(0).await;
+    for _ in 0..5 {
+        recreator.write(&mut old).await;
+    }
+    stage.cluster.kill(3).await;
+    disk::note_loss(3);
+    stage.damage(Damage::NoTopicIds, 3, again::NAME);
+    // The broker also lost its copy of the metadata log, so it learns of both topics at once.
+    let metadata = stage.cluster.folder(3).join("__cluster_metadata-0");
+    std::fs::remove_dir_all(metadata).expect("the folder of a node that does not run");
+    recreator.delete(&old).await;
+    let mut new = recreator.begin(1).await;
+    for _ in 0..records {
+        recreator.write(&mut new).await;
+    }
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    recreator.check(&mut new).await;
+}
+
+/// All brokers stop one after the other. The last one was the only in-sync replica, and is started first, with old
+/// files that were copied while it ran.
+async fn old_copy(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(3).await;
+    stage.write(partition, 10).await;
+    take_copy(3).await.expect("a copy");
+    stage.write(partition, 10).await;
+    stage.cluster.stop(1).await;
+    stage.cluster.stop(2).await;
+    stage.cluster.kill(3).await;
+    stage.damage(Damage::OldFolder, 3, "");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(5)).await;
+    stage.cluster.start(1);
+    stage.cluster.start(2);
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// A broker that is still an eligible leader starts first, and without one of its log dirs. With `moves`, all its
+/// replicas were to move to that dir while it could not reach the controller.
+async fn missing_log_dir(stage: &Stage, moves: bool) {
+    let dir = log_dirs::all(3).pop().expect("a log dir");
+    stage.let_lead(1).await;
+    for partition in NUMBERS.all_partitions() {
+        stage.write(partition, 10).await;
+    }
+    stage.cluster.stop(2).await;
+    net::cut(3, CONTROLLER);
+    if moves {
+        Mover::new(stage.history.clone()).move_to(3, &dir, 1).await;
+    }
+    // Meanwhile the broker is fenced, and writes its checkpoints.
+    sleep(Duration::from_secs(6)).await;
+    stage.cluster.kill(3).await;
+    net::mend_all();
+    stage.cluster.stop(1).await;
+    let taken_out = log_dirs::fail(&dir).and_then(|()| log_dirs::take_out(&dir));
+    taken_out.expect("the folder of a node that does not run");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(5)).await;
+    stage.cluster.start(1);
+    stage.cluster.start(2);
+    stage.let_lead(3).await;
+    for partition in NUMBERS.all_partitions() {
+        stage.judge(partition).await;
+    }
+}
+
+/// Writes one batch as large as the largest request that brokers accept by default.
+async fn largest_batch(stage: &Stage) {
+    stage.let_lead(1).await;
+    topics::LARGE.create().await;
+    let partition = topics::LARGE.partition(0);
+    if !stage.write_sized(partition, 1, partition.topic.largest, PATIENCE).await {
+        stage.history.wrong("the largest batch is never acknowledged");
+    }
+    stage.write(partition, 1).await;
+}
