@@ -34,6 +34,8 @@ pub enum Damage {
     OldFolder,
     /// Replaces the disk with an empty one and formats it again.
     EmptyDisk,
+    /// The same, but with the directory id of the old disk.
+    EmptyDiskWithOldId,
     /// Zeroes the second page of each segment, as a power failure can do.
     LostPage,
     /// Flips a bit in the first batch of each segment. No start notices that, because the sizes are right.
@@ -82,6 +84,11 @@ impl Damage {
             Damage::EmptyDisk => {
                 log_dirs::empty(&folder)?;
                 cluster.format(node);
+            }
+            Damage::EmptyDiskWithOldId => {
+                let identity = fs::read(folder.join("meta.properties"))?;
+                log_dirs::empty(&folder)?;
+                fs::write(folder.join("meta.properties"), identity)?;
             }
             // A copy that has only just begun is no folder of a node yet.
             Damage::OldFolder if copy.join("meta.properties").exists() => {

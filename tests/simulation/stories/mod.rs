@@ -16,11 +16,12 @@ use crate::readers::read_all;
 use crate::topics;
 use crate::topics::{NUMBERS, Partition};
 use crate::writers::Writer;
+use ottla_base::system::simulated::disk;
 use ottla_base::system::simulated::hosts::HostId;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Time limit for everything that a story waits for.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -131,6 +132,16 @@ impl Stage {
         if found != Ok(offset) {
             self.history
                 .wrong(format_args!("the group has committed {offset}, but is at {found:?}"));
+        }
+    }
+
+    /// Lets the power of these brokers fail. Each is fenced before the next one fails, and has flushed all its files.
+    async fn fail_in_turn(&self, brokers: [HostId; 3]) {
+        for broker in brokers {
+            self.cluster.kill(broker).await;
+            disk::flush_all(&self.cluster.folder(broker)).expect("the folder of a node that does not run");
+            disk::note_loss(broker);
+            sleep(Duration::from_secs(5)).await;
         }
     }
 

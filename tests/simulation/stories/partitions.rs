@@ -8,6 +8,7 @@ use crate::damage::{
 };
 use crate::log_dirs;
 use crate::movers::Mover;
+use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
 use crate::topics;
 use crate::topics::{LATEST, NUMBERS, PARTS};
@@ -36,6 +37,9 @@ pub const ALL: &[Story] = &[
     }),
     story("unreported-move", TWO_LOG_DIRS, |stage| {
         Box::pin(missing_log_dir(stage, true))
+    }),
+    story("new-disk-with-old-id", CLUSTER, |stage| {
+        Box::pin(new_disk_with_old_id(stage))
     }),
 ];
 
@@ -223,4 +227,21 @@ async fn largest_batch(stage: &Stage) {
         stage.history.wrong("the largest batch is never acknowledged");
     }
     stage.write(partition, 1).await;
+}
+
+/// All brokers lose power, one after the other. The last leader returns with an empty disk that has its old directory
+/// id. If it led, the others would remove all their records.
+async fn new_disk_with_old_id(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(3).await;
+    stage.write(partition, 10).await;
+    stage.fail_in_turn([1, 2, 3]).await;
+    stage.damage(Damage::EmptyDiskWithOldId, 3, "");
+    for broker in [1, 2, 3] {
+        stage.cluster.start(broker);
+        sleep(Duration::from_secs(5)).await;
+    }
+    if replicas::end_of(1, &partition.to_string()) < stage.history.last_acknowledged(partition) {
+        stage.history.wrong("a complete replica has lost its records");
+    }
 }

@@ -134,6 +134,11 @@ impl Dir {
         &self.last_stop
     }
 
+    /// Whether it has no logs, and nothing shows that a broker has used it before.
+    pub fn is_new(&self) -> bool {
+        !self.last_stop.known_here && !self.last_stop.clean && self.logs.load(Ordering::Acquire) == 0
+    }
+
     pub fn meta(&self) -> Option<&MetaProperties> {
         self.meta.as_ref()
     }

@@ -221,15 +221,17 @@ impl Hosting {
     /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more,
     /// or `directory::LOST`. They begin anew, without records, unless they have to wait for a log dir that is offline.
     /// A replica with no log dir on record counts if any dir is offline or gone, because it may have been there.
+    /// A log dir that no broker has used counts as gone: it may have been emptied and formatted with its old id.
     fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
         let has_offline_dir = self.dirs.has_offline_dir();
         let ids: Vec<Uuid> = self.dirs.dirs().iter().filter_map(|dir| dir.id()).collect();
+        let is_new = |id: Uuid| self.dirs.dirs().iter().any(|dir| dir.id() == Some(id) && dir.is_new());
         // The image still has the registration of the last process.
         let before = image.broker(self.node_id);
         let has_lost_dir = before.is_some_and(|before| before.directories.iter().any(|dir| !ids.contains(dir)));
         let is_elsewhere = |dir: &Uuid| match *dir {
             directory::UNASSIGNED | directory::MIGRATING => has_offline_dir || has_lost_dir,
-            _ => !has_offline_dir && !ids.contains(dir),
+            _ => is_new(*dir) || (!has_offline_dir && !ids.contains(dir)),
         };
         let mut gone = Vec::new();
         for topic in image.topics() {

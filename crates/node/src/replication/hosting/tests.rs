@@ -68,6 +68,8 @@ fn open(folder: &Scratch, dirs: &[(&str, Uuid)]) -> LogDirs {
         std::fs::create_dir_all(&path).unwrap();
         let meta = format!("version=1\nnode.id={NODE}\ncluster.id=cluster\ndirectory.id={id}\n");
         std::fs::write(path.join("meta.properties"), meta).unwrap();
+        // A log dir that no broker has used could be a new disk with an old id.
+        std::fs::write(path.join(".ottla_running"), "").unwrap();
         paths.push(path);
     }
     let names = AtomicU8::new(1);
