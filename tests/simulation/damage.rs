@@ -16,6 +16,7 @@ use std::{fs, io};
 use tokio::time::sleep;
 
 pub const PAGE: u64 = 4096;
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// A kind of damage to a stopped broker's files.
@@ -42,6 +43,8 @@ pub enum Damage {
     FlippedBit,
     /// Flips a bit in the base offset of the first segment's last batch. No checksum covers that field.
     FlippedOffset,
+    /// The same in its leader epoch.
+    FlippedEpoch,
     /// Removes the files that say which topic id a partition belongs to.
     NoTopicIds,
 }
@@ -129,7 +132,8 @@ impl Damage {
                 Damage::MissingLogs if is_log => fs::remove_file(file)?,
                 Damage::LostPage if is_log => lose_page(&file)?,
                 Damage::FlippedBit if is_log => flip_bit(&file)?,
-                Damage::FlippedOffset if file.ends_with("00000000000000000000.log") => flip_offset(&file)?,
+                Damage::FlippedOffset if file.ends_with(FIRST_SEGMENT) => flip_in_last_batch(&file, 5)?,
+                Damage::FlippedEpoch if file.ends_with(FIRST_SEGMENT) => flip_in_last_batch(&file, 14)?,
                 Damage::NoTopicIds if file.ends_with("partition.metadata") => fs::remove_file(file)?,
                 Damage::MissingFiles if file_is_hit => fs::remove_file(file)?,
                 Damage::EmptyFiles if file_is_hit => cut(&file, 0)?,
@@ -189,7 +193,7 @@ pub fn lose_changed_page(folder: &Path) -> io::Result<bool> {
 
 /// Appends a batch with the next offset to the first segment. Its last bytes are zeros, as after a power failure.
 pub fn append_torn_batch(folder: &Path) -> io::Result<()> {
-    let file = folder.join("00000000000000000000.log");
+    let file = folder.join(FIRST_SEGMENT);
     let mut bytes = fs::read(&file)?;
     let last = batches(&bytes).last().ok_or(io::ErrorKind::NotFound)?;
     let (size, next_offset) = (last.size(), last.header.next_offset());
@@ -225,11 +229,11 @@ fn flip_bit(file: &Path) -> io::Result<()> {
     fs::write(file, bytes)
 }
 
-fn flip_offset(file: &Path) -> io::Result<()> {
+fn flip_in_last_batch(file: &Path, position: usize) -> io::Result<()> {
     let mut bytes = fs::read(file)?;
     if let Some(size) = batches(&bytes).last().map(|batch| batch.size()) {
         let last = bytes.len() - size;
-        bytes[last + 5] ^= 1;
+        bytes[last + position] ^= 1;
     }
     fs::write(file, bytes)
 }

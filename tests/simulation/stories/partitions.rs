@@ -41,6 +41,7 @@ pub const ALL: &[Story] = &[
     story("new-disk-with-old-id", CLUSTER, |stage| {
         Box::pin(new_disk_with_old_id(stage))
     }),
+    story("flipped-epoch", CLUSTER, |stage| Box::pin(flipped_epoch(stage))),
 ];
 
 /// The segments of one replica are missing when it restarts, but its checkpoint files still exist.
@@ -244,4 +245,17 @@ async fn new_disk_with_old_id(stage: &Stage) {
     if replicas::end_of(1, &partition.to_string()) < stage.history.last_acknowledged(partition) {
         stage.history.wrong("a complete replica has lost its records");
     }
+}
+
+/// The last batch of a follower seems to have a leader epoch that does not exist yet.
+async fn flipped_epoch(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.let_lead(1).await;
+    stage.write(partition, 5).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::FlippedEpoch, 3, topics::LONG.name);
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
 }

@@ -342,6 +342,9 @@ impl Fetcher {
                 let standing = match range?.reset(asked.standing.end) {
                     Reset::CutTo(offset) => may_take_long(|| partition.cut(epoch, offset, now))?,
                     Reset::StartAt(offset) => may_take_long(|| partition.start_over(epoch, offset, now))?,
+                    Reset::AskAgain if asked.standing.last_epoch > epoch => {
+                        return may_take_long(|| partition.doubt_later_epochs(epoch));
+                    }
                     Reset::AskAgain => {
                         return Err(Rejection::new(ErrorCode::OffsetOutOfRange, "the leader has moved on"));
                     }

@@ -138,6 +138,18 @@ impl Partition {
         self.change(epoch, now, |_| Ok(()))
     }
 
+    /// The leader has confirmed `epoch`, but the log ends with a later one. That is damage which no checksum covers, so
+    /// these records become doubtful.
+    pub(crate) fn doubt_later_epochs(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
+        let standing = self.follow(epoch, |Held { log, .. }| {
+            let from = log.epoch_end_offset(epoch).map_or(log.log_start(), |(_, end)| end);
+            log.doubt(from)
+                .map_err(|error| Rejection::new(ErrorCode::KafkaStorageError, error.to_string()))
+        });
+        self.brokers.damage_found.notify_one();
+        standing
+    }
+
     /// Truncates the log to `offset`.
     pub fn cut(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
         self.change(epoch, now, |held| held.log.truncate_to(offset, now))
