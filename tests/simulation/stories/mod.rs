@@ -1,6 +1,7 @@
 //! Scripted scenarios ("stories") that random faults would hit only once in thousands of seeds. Each has its own
 //! cluster or single node.
 
+mod controllers;
 mod coordinators;
 mod partitions;
 
@@ -45,6 +46,10 @@ const ALONE: Layout = Layout {
     ..CLUSTER
 };
 const TWO_LOG_DIRS: Layout = Layout { log_dirs: 2, ..CLUSTER };
+const THREE_CONTROLLERS: Layout = Layout {
+    voters: Voters::Three,
+    ..CLUSTER
+};
 
 type Script = for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
@@ -60,7 +65,9 @@ const fn story(name: &'static str, layout: Layout, tell: Script) -> Story {
 }
 
 pub fn all() -> impl Iterator<Item = &'static Story> {
-    [partitions::ALL, coordinators::ALL].into_iter().flatten()
+    [partitions::ALL, coordinators::ALL, controllers::ALL]
+        .into_iter()
+        .flatten()
 }
 
 pub fn named(name: &str) -> Option<&'static Story> {

@@ -42,6 +42,7 @@ mod tests;
 mod times;
 mod truncate;
 mod verification;
+mod voter_mark;
 
 /// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
@@ -58,3 +59,4 @@ pub use replica::{ActiveProducer, Log, LogLocation};
 pub use settings::LogSettings;
 pub use times::TimedOffset;
 pub use verification::{Beginner, Proof};
+pub use voter_mark::{VoterMark, without_voter_mark};

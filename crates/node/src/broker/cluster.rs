@@ -15,10 +15,8 @@ use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
 use ottla_base::types::{NodeId, Timestamp};
 use ottla_decisions::metadata::VersionRange;
-use ottla_disk::storage::replace::{replace, sync};
-
-/// The file beside the folder of the metadata log that shows that a controller of a larger quorum has run here.
-const VOTER: &str = ".ottla_voter";
+use ottla_disk::log::VoterMark;
+use tracing::warn;
 
 /// Opens the metadata log and starts its replica. This reads files, so it must run on a blocking thread.
 pub fn join(
@@ -32,23 +30,22 @@ pub fn join(
         format!("the metadata log in {folder}: {error}")
     };
     let mut identity = identity(config, folders, sockets);
-    let (folder, has_voted) = (folders.metadata_place().folder, folders.metadata.join(VOTER));
-    let is_one_of_several = config.roles.controller && config.quorum_addresses().len() > 1;
-    if is_one_of_several && has_voted.exists() && std::fs::read_dir(&folder).into_iter().flatten().next().is_none() {
-        let advice = "copy it from the active controller, or empty the log dir and format it again";
-        return Err(failed(&format_args!(
-            "it was deleted, and this controller must not vote without it; {advice}"
-        )));
+    let mark = VoterMark::new(
+        folders.metadata_place().folder,
+        &folders.cluster_id,
+        folders.metadata_id(),
+    );
+    if config.roles.controller {
+        mark.check().map_err(|error| failed(&error))?;
     }
     let opened = open(config, folders, clock.now());
-    let opened = opened.map_err(|error| failed(&with_advice(&error, config)))?;
+    let opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
-    }
-    if is_one_of_several && !has_voted.exists() {
-        // The folder is flushed first, so that a power failure cannot leave it empty beside the file.
-        let noted = sync(&folder).and_then(|()| replace(&has_voted, &[], false));
-        noted.map_err(|error| failed(&error))?;
+        if voters(&opened, config) != [config.node_id] {
+            mark.set().map_err(|error| failed(&error))?;
+            warn_of_scram(config);
+        }
     }
     Ok(Quorum::start(opened, identity, config, clock.clone()))
 }
@@ -74,6 +71,20 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
     }
 }
 
+/// SCRAM credentials are part of the metadata, which a node has only after a leader was elected.
+fn warn_of_scram(config: &BrokerConfig) {
+    let mechanism = config
+        .values()
+        .text("sasl.mechanism.controller.protocol")
+        .unwrap_or_default();
+    if mechanism.starts_with("SCRAM") {
+        warn!(
+            "sasl.mechanism.controller.protocol is {mechanism}: once all controllers are stopped, they cannot log in to \
+             each other to elect a leader. Use PLAIN or client certificates between controllers"
+        );
+    }
+}
+
 /// The voters in the log, or else those in the configuration.
 fn voters(opened: &Opened, config: &BrokerConfig) -> Vec<NodeId> {
     let configured = || config.voters.iter().map(|(id, _)| *id).collect();
@@ -82,8 +93,8 @@ fn voters(opened: &Opened, config: &BrokerConfig) -> Vec<NodeId> {
 
 /// Adds the safe way back for one of several controllers. If the operator only deleted the log, the node would vote as if
 /// it had never had the records.
-fn with_advice(error: &StoreError, config: &BrokerConfig) -> String {
-    if error.is_damage() && config.quorum_addresses().len() > 1 {
+fn with_advice(error: &StoreError, is_one_of_several: bool) -> String {
+    if error.is_damage() && is_one_of_several {
         format!("{error}; replace the folder with a copy of the active controller's, and do not just delete it")
     } else {
         error.to_string()

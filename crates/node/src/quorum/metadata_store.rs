@@ -21,7 +21,7 @@ use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
-use ottla_disk::log::{LogLocation, ReadError};
+use ottla_disk::log::{LogLocation, ReadError, without_voter_mark};
 use ottla_schema::file_range::FileRange;
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -205,8 +205,10 @@ impl MetadataStore {
     /// Stores a snapshot of the leader. It replaces the log and everything known so far.
     fn install_snapshot(&self, id: SnapshotId, bytes: &[u8], now: Timestamp) -> Result<(), StoreError> {
         let cluster = Cluster::from_snapshot(bytes, id)?;
-        snapshots::write(self.files.folder(), id, bytes)?;
-        self.files.begin_at(id, now)?;
+        without_voter_mark(self.files.folder(), || {
+            snapshots::write(self.files.folder(), id, bytes)?;
+            self.files.begin_at(id, now)
+        })?;
         let progress = Progress::at_snapshot(cluster, id.end_offset, now);
         *self.tail.lock() = Tail::beginning_with(progress.stable.image.clone());
         *self.progress.lock() = progress;

@@ -1,0 +1,48 @@
+//! Stories about the disks of controllers.
+
+use crate::controllers;
+use crate::log_dirs;
+use crate::stories::{Stage, Story, THREE_CONTROLLERS, story};
+use crate::topics::LONG;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub const ALL: &[Story] = &[story("deleted-metadata-log", THREE_CONTROLLERS, |stage| {
+    Box::pin(deleted_metadata_log(stage))
+})];
+
+/// Two controllers have a topic, and one of them loses its segments. It must not elect the third one, which lacks the
+/// topic. After a new format it joins again, even if hidden files are left.
+async fn deleted_metadata_log(stage: &Stage) {
+    let partition = LONG.partition(0);
+    stage.cluster.kill(102).await;
+    LONG.create().await;
+    stage.write(partition, 3).await;
+    stage.cluster.kill(100).await;
+    stage.cluster.kill(101).await;
+    remove(&controllers::folder(101), |name| name.ends_with(".log"));
+    stage.cluster.start(101);
+    stage.cluster.start(102);
+    sleep(Duration::from_secs(10)).await;
+    stage.cluster.kill(101).await;
+    remove(&log_dirs::of_host(101), |name| !name.starts_with('.'));
+    stage.cluster.format(101);
+    stage.cluster.start(101);
+    stage.cluster.start(100);
+    stage.write(partition, 3).await;
+    stage.judge(partition).await;
+    for (node, why) in stage.cluster.restart_ended().await {
+        stage.history.wrong(format_args!("{node} has ended: {why}"));
+    }
+}
+
+fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {
+    for entry in fs::read_dir(folder).expect("the folder of a node").flatten() {
+        if is_removed(&entry.file_name().to_string_lossy()) {
+            let removed = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
+            removed.expect("the folder of a node that does not run");
+        }
+    }
+}
