@@ -69,6 +69,18 @@ struct Producer {
     sequences: BTreeMap<Partition, i32>,
 }
 
+impl Producer {
+    fn spec(&self, base_sequence: i32) -> BatchSpec {
+        BatchSpec {
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            base_sequence,
+            transactional: true,
+            ..BatchSpec::default()
+        }
+    }
+}
+
 /// The producer cannot continue this transaction.
 struct GivenUp;
 
@@ -134,6 +146,40 @@ impl Transactional {
             records: vec![(partition, value)],
             offset: None,
             outcome: Outcome::Aborted,
+        }
+    }
+
+    /// Aborts a transaction with the record "aborted", and then commits one with the record "committed". `before_end`
+    /// runs while the first one is open, and `between` after it. Returns whether the commit was acknowledged.
+    pub async fn abort_then_commit(
+        &self,
+        partition: Partition,
+        before_end: impl Future<Output = ()>,
+        between: impl Future<Output = ()>,
+    ) -> bool {
+        let mut producer = self.producer();
+        self.begin(&mut producer, 10 * LONG).await;
+        self.insist(&mut producer, partition, "aborted").await;
+        before_end.await;
+        if self.end(&mut producer, false).await.is_err() {
+            return false;
+        }
+        between.await;
+        self.insist(&mut producer, partition, "committed").await;
+        self.end(&mut producer, true).await.is_ok()
+    }
+
+    /// Sends the first record of a transaction until it is acknowledged, with hardly a pause.
+    async fn insist(&self, producer: &mut Producer, partition: Partition, value: &str) {
+        let batch = batch(producer.spec(0), &[value.into()], None);
+        loop {
+            let leader = producer.client.leader(partition.index).await;
+            let answer = produced(&mut producer.client, leader, (partition, &batch), Some(&self.name)).await;
+            if answer.is_some_and(|answer| answer.error_code == 0) {
+                return;
+            }
+            producer.client.forget_leaders();
+            sleep(Duration::from_millis(5)).await;
         }
     }
 
@@ -215,13 +261,7 @@ impl Transactional {
 
     async fn send(&self, producer: &mut Producer, partition: Partition, values: &[String]) -> Result<(), GivenUp> {
         let sequence = producer.sequences.get(&partition).copied().unwrap_or(0);
-        let spec = BatchSpec {
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            base_sequence: sequence,
-            transactional: true,
-            ..BatchSpec::default()
-        };
+        let spec = producer.spec(sequence);
         let batch = batch(spec, values, chance::once_in(12).then_some(PARTS.largest));
         producer.late.arrive(&self.name, &self.history).await;
         producer.late.keep(Request::Produce(partition, batch.clone()));

@@ -40,6 +40,9 @@ pub const ALL: &[Story] = &[
     story("transaction-lost-after-a-clean-stop", ALONE, |stage| {
         Box::pin(transaction_lost_after_a_clean_stop(stage))
     }),
+    story("marker-lost-everywhere", CLUSTER, |stage| {
+        Box::pin(marker_lost_everywhere(stage))
+    }),
 ];
 
 /// A page is lost in the only replica of `__consumer_offsets`: the readable part still counts, and groups keep working.
@@ -252,5 +255,45 @@ async fn lose(stage: &Stage, damage: Damage, partitions: &str) {
     stage.cluster.start(1);
     for partition in PARTS.all_partitions() {
         stage.judge(partition).await;
+    }
+}
+
+/// All replicas lose an abort marker, and their brokers return far apart. The producer's next transaction waits
+/// meanwhile. Its commit must not cover the aborted record.
+async fn marker_lost_everywhere(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    let before_end = async {
+        stage.let_lead(1).await;
+        for broker in [1, 2, 3] {
+            take_copy(broker).await.expect("a copy");
+        }
+    };
+    let between = async {
+        sleep(Duration::from_secs(1)).await;
+        stage.fail_in_turn([3, 2, 1]).await;
+        for broker in [1, 2, 3] {
+            stage.damage(Damage::OldPartitions, broker, PARTS.name);
+            // As if the marker had never been flushed.
+            let checkpoint = stage.cluster.folder(broker).join("recovery-point-offset-checkpoint");
+            std::fs::write(checkpoint, "0\n0\n").expect("the folder of a node that does not run");
+        }
+        stage.cluster.start(1);
+        let cluster = stage.cluster.clone();
+        tokio::spawn(async move {
+            sleep(Duration::from_secs(40)).await;
+            cluster.start(2);
+            cluster.start(3);
+        });
+    };
+    let (name, history) = ("producer".into(), stage.history.clone());
+    let whole = async {
+        let producer = Transactional { name, history };
+        let is_committed = producer.abort_then_commit(partition, before_end, between).await;
+        let read = read_all(partition, &stage.history).await;
+        (is_committed, Vec::from_iter(read.into_values()))
+    };
+    let result = timeout(3 * PATIENCE, whole).await;
+    if result != Ok((true, vec!["committed".into()])) {
+        stage.history.wrong(format_args!("{partition} shows {result:?}"));
     }
 }

@@ -15,12 +15,12 @@ use crate::replication::replicas::Replicas;
 use crate::replication::transactions::{Ending, Proof};
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
-use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::transaction::{Fate, Producer, Unended};
 use ottla_disk::log::ActiveProducer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -69,6 +69,15 @@ struct Open {
     may_lack_marker: bool,
 }
 
+/// Result of one check of all open transactions.
+#[derive(Default)]
+struct Round {
+    /// Whether a check came too early.
+    is_early: bool,
+    /// The partitions that have a transaction to end, but take no marker yet.
+    unwritable: BTreeSet<(Uuid, PartitionId)>,
+}
+
 /// The transactions that were open when the broker started.
 pub struct OpenTransactions {
     hanging: Hanging,
@@ -79,13 +88,15 @@ impl OpenTransactions {
     /// Ends those that hang. Returns once all are ended.
     pub async fn end(self, mut stop: watch::Receiver<bool>) {
         let held: Vec<Arc<Partition>> = self.hanging.partitions_of(&self.open).collect();
+        let is_overdue = AtomicBool::new(false);
         let patience = async {
             sleep(LONGEST_HOLD).await;
+            is_overdue.store(true, Ordering::Relaxed);
             self.hanging.release(held.iter().filter(|held| takes_markers(held)));
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = self.hanging.end_all(self.open, &held) => {}
+            () = self.hanging.end_all(self.open, &held, &is_overdue) => {}
             () = patience => {}
             _ = stop.wait_for(|stopping| *stopping) => {}
         }
@@ -137,52 +148,60 @@ impl Hanging {
     }
 
     /// Checks the transactions again and again until all have ended. Producers are released after the first round in
-    /// which no check came too early.
-    async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>]) {
-        let mut pause = FIRST_PAUSE;
-        let (began, mut to_fence) = (Instant::now(), Vec::new());
+    /// which no check came too early, or when the hold is overdue.
+    async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>], is_overdue: &AtomicBool) {
+        let (mut pause, mut to_fence) = (FIRST_PAUSE, Vec::new());
         loop {
-            let (mut left, mut is_early, mut unwritable) = (Vec::new(), false, BTreeSet::new());
-            for transaction in open {
-                let partition = self.replicas.get(transaction.topic_id, transaction.index);
-                let is_unwritable = partition.is_some_and(|partition| !takes_markers(&partition));
-                let look = self.look_at(&transaction).await;
-                is_early |= look == Look::TooEarly;
-                if look == Look::TooEarly && is_unwritable {
-                    unwritable.insert((transaction.topic_id, transaction.index));
-                }
-                match look {
-                    Look::Over => {}
-                    Look::Abandoned(producer) => to_fence.push(producer),
-                    Look::Pending | Look::TooEarly => left.push(transaction),
-                }
-            }
-            open = left;
+            let round = self.look_at_all(&mut open, &mut to_fence).await;
+            let is_overdue = is_overdue.load(Ordering::Relaxed);
             // Only after the round, because a coordinator can tell less about a producer once it has fenced it.
-            while (!is_early || began.elapsed() >= LONGEST_HOLD)
-                && let Some(producer) = to_fence.pop()
-            {
-                if !self.transactions.fence(producer).await {
-                    to_fence.push(producer);
-                    is_early = true;
-                    break;
-                }
+            if !round.is_early || is_overdue {
+                self.fence(&mut to_fence).await;
             }
-            if is_early && began.elapsed() < LONGEST_HOLD {
-                sleep(FIRST_PAUSE).await;
-                continue;
+            if (!round.is_early && to_fence.is_empty()) || is_overdue {
+                let is_writable = |held: &&Arc<Partition>| !round.unwritable.contains(&(held.topic_id, held.index));
+                self.release(held.iter().filter(is_writable));
             }
-            self.release(
-                held.iter()
-                    .filter(|held| !unwritable.contains(&(held.topic_id, held.index))),
-            );
-            if open.is_empty() {
+            if open.is_empty() && to_fence.is_empty() {
                 return may_take_long(|| held.iter().for_each(|partition| partition.markers_are_complete()));
             }
             sleep(pause).await;
-            if unwritable.is_empty() {
-                pause = LONGEST_PAUSE.min(pause * 2);
+            let is_urgent = round.is_early || !to_fence.is_empty();
+            pause = if is_urgent {
+                FIRST_PAUSE
+            } else {
+                LONGEST_PAUSE.min(pause * 2)
+            };
+        }
+    }
+
+    /// Checks each transaction once. Those that have ended leave `open`.
+    async fn look_at_all(&self, open: &mut Vec<Open>, to_fence: &mut Vec<Producer>) -> Round {
+        let mut round = Round::default();
+        for transaction in std::mem::take(open) {
+            let place = (transaction.topic_id, transaction.index);
+            let partition = self.replicas.get(place.0, place.1);
+            let is_unwritable = partition.is_some_and(|partition| !takes_markers(&partition));
+            match self.look_at(&transaction).await {
+                Look::Over => {}
+                Look::Abandoned(producer) => to_fence.push(producer),
+                Look::Pending => open.push(transaction),
+                Look::TooEarly => {
+                    round.is_early = true;
+                    round.unwritable.extend(is_unwritable.then_some(place));
+                    open.push(transaction);
+                }
             }
+        }
+        round
+    }
+
+    /// Fences these producers. If a coordinator fails to, the rest stays in the list.
+    async fn fence(&self, producers: &mut Vec<Producer>) {
+        while let Some(producer) = producers.last()
+            && self.transactions.fence(*producer).await
+        {
+            producers.pop();
         }
     }
 
