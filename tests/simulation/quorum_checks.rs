@@ -65,13 +65,16 @@ impl Flushed {
             last_epoch: 0,
             end: 0,
         };
-        for (name, content) in disk::flushed_files(&controllers::folder(node)).unwrap_or_default() {
+        let files = disk::flushed_files(&controllers::folder(node)).unwrap_or_default();
+        let mut has_last_batch = false;
+        for (name, content) in files.into_iter().rev() {
             let name = name.to_string_lossy();
             let mut end = None;
             if name == "quorum-state" {
                 flushed.state = QuorumState::parse(&String::from_utf8_lossy(&content)).unwrap_or(flushed.state);
-            } else if name.ends_with(".log") {
+            } else if name.ends_with(".log") && !has_last_batch {
                 let last = batches(&content).last().filter(|last| last.header.leader_epoch > 0);
+                has_last_batch = last.is_some();
                 end = last.map(|last| (last.header.next_offset(), last.header.leader_epoch));
             } else if let Some((offset, epoch)) = name.strip_suffix(".checkpoint").and_then(|id| id.split_once('-')) {
                 end = offset.parse().ok().zip(epoch.parse().ok());

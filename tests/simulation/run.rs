@@ -399,8 +399,13 @@ async fn supervise(cluster: Arc<Cluster>, history: Arc<History>) {
 
 /// Flushes changed files of random nodes at random times, as an operating system does.
 async fn write_back(cluster: Arc<Cluster>) {
+    // This reads all files of a node, and controllers have large snapshots.
+    let longest_ms = match Focus::of_this_run() {
+        Focus::Partitions => 2_000,
+        Focus::Quorum => 20_000,
+    };
     loop {
-        sleep(Duration::from_millis(100 + chance::below(2_000))).await;
+        sleep(Duration::from_millis(100 + chance::below(longest_ms))).await;
         let nodes = nodes();
         let node = nodes[chance::below(nodes.len() as u64) as usize];
         disk::write_back(&cluster.folder(node)).expect("a folder in memory can be read");

@@ -9,9 +9,9 @@
 
 use crate::locks::Mutex;
 use crate::system::simulated::hosts::HostId;
-use crate::system::simulated::{chance, hosts};
-
 use crate::system::simulated::pages::Fate;
+use crate::system::simulated::{chance, hosts};
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
@@ -36,7 +36,7 @@ type Inode = u64;
 /// What is safely on the disks of all hosts.
 struct Disks {
     /// Content of each file when it was last flushed.
-    files: BTreeMap<Inode, Vec<u8>>,
+    files: BTreeMap<Inode, Bytes>,
     /// Names in each folder when it was last flushed.
     folders: BTreeMap<Inode, Names>,
     /// Hosts on which every write fails.
@@ -100,7 +100,7 @@ pub fn sync_data(file: &File) -> io::Result<()> {
         DISKS.lock().folders.insert(about.ino(), names);
     } else {
         let content = std::fs::read(path)?;
-        DISKS.lock().files.insert(about.ino(), content);
+        DISKS.lock().files.insert(about.ino(), content.into());
     }
     Ok(())
 }
@@ -167,7 +167,7 @@ fn write(folder: &Path, changes: Fate) -> io::Result<()> {
             write(&path, changes)?;
         } else {
             let content = written.file(Some(&path), entry.inode)?;
-            DISKS.lock().files.insert(entry.inode, content);
+            DISKS.lock().files.insert(entry.inode, content.into());
         }
     }
     let flushed = DISKS.lock().folders.get(&inode).cloned().unwrap_or_default();
@@ -176,7 +176,7 @@ fn write(folder: &Path, changes: Fate) -> io::Result<()> {
 }
 
 /// The flushed files of a directory with their flushed content. They survive every power failure.
-pub fn flushed_files(folder: &Path) -> io::Result<BTreeMap<OsString, Vec<u8>>> {
+pub fn flushed_files(folder: &Path) -> io::Result<BTreeMap<OsString, Bytes>> {
     let inode = std::fs::metadata(folder)?.ino();
     let disks = DISKS.lock();
     let names = disks.folders.get(&inode).into_iter().flatten();
@@ -287,8 +287,8 @@ impl Loss {
     fn file(&self, path: Option<&Path>, inode: Inode) -> io::Result<Vec<u8>> {
         let flushed = DISKS.lock().files.get(&inode).cloned().unwrap_or_default();
         match path {
-            Some(path) => Ok(self.pages.mix(std::fs::read(path)?, flushed)),
-            None => Ok(flushed),
+            Some(path) => Ok(self.pages.mix(std::fs::read(path)?, &flushed)),
+            None => Ok(flushed.to_vec()),
         }
     }
 }

@@ -34,7 +34,7 @@ impl Fate {
 
     /// Content of a file after a power failure: each page is either the current one or the one that was last flushed. A
     /// lost new page reads as zeros.
-    pub fn mix(self, now: Vec<u8>, flushed: Vec<u8>) -> Vec<u8> {
+    pub fn mix(self, now: Vec<u8>, flushed: &[u8]) -> Vec<u8> {
         if now == flushed {
             return now;
         }
@@ -50,7 +50,7 @@ impl Fate {
         for (index, page) in left.chunks_mut(PAGE).enumerate() {
             let at = index * PAGE;
             let part = |bytes: &[u8]| bytes.get(at..).map(|rest| rest[..rest.len().min(PAGE)].to_vec());
-            let (new, old) = (part(&now).unwrap_or_default(), part(&flushed).unwrap_or_default());
+            let (new, old) = (part(&now).unwrap_or_default(), part(flushed).unwrap_or_default());
             let survivor = if new == old || self.survives() { new } else { old };
             let length = survivor.len().min(page.len());
             page[..length].copy_from_slice(&survivor[..length]);
