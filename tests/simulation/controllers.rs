@@ -192,6 +192,28 @@ impl Membership {
 
 /// Stores a quota for this client id. Returns whether that was acknowledged.
 async fn decide(client: &mut Client, name: &str) -> bool {
+    let value = (1_000_000 + chance::below(1_000_000)) as f64;
+    set_quota(client, Client::anybody(), name, value).await
+}
+
+/// The quota of a client id, as this broker knows it.
+pub async fn quota_of(client: &mut Client, broker: i32, name: &str) -> Option<f64> {
+    let answer: DescribeClientQuotasResponse = client
+        .ask(broker, &DescribeClientQuotasRequest::default(), 1)
+        .await
+        .ok()?;
+    let entries = answer.entries?;
+    let entry = entries.iter().find(|entry| {
+        entry
+            .entity
+            .iter()
+            .any(|entity| entity.entity_name.as_deref() == Some(name))
+    })?;
+    Some(entry.values.first()?.value)
+}
+
+/// Like `decide`, with this value and through this broker.
+pub async fn set_quota(client: &mut Client, broker: i32, name: &str, value: f64) -> bool {
     let entry = EntryData {
         entity: vec![EntityData {
             entity_type: "client-id".into(),
@@ -199,7 +221,7 @@ async fn decide(client: &mut Client, name: &str) -> bool {
         }],
         ops: vec![OpData {
             key: "producer_byte_rate".into(),
-            value: (1_000_000 + chance::below(1_000_000)) as f64,
+            value,
             remove: false,
         }],
     };
@@ -207,7 +229,7 @@ async fn decide(client: &mut Client, name: &str) -> bool {
         entries: vec![entry],
         validate_only: false,
     };
-    let answer: Option<AlterClientQuotasResponse> = client.ask(Client::anybody(), &request, 1).await.ok();
+    let answer: Option<AlterClientQuotasResponse> = client.ask(broker, &request, 1).await.ok();
     answer.is_some_and(|answer| answer.entries.first().is_some_and(|entry| entry.error_code == 0))
 }
 

@@ -42,7 +42,8 @@ const RULES_OF_QUORUM: [&str; 14] = [
     "TruncateVoterSets",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 4] = [
+const RULES_OF_STORIES: [(&str, &str); 5] = [
+    ("DiscardUnsent", "late-forwarded-request"),
     ("FlushCuts", "torn-batch-returns"),
     ("FlushCuts", "replaced-record"),
     ("RegisterFirst", "early-coordinator"),

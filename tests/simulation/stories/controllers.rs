@@ -1,17 +1,26 @@
-//! Stories about the disks of controllers.
+//! Stories about controllers.
 
+use crate::client::Client;
+use crate::cluster::CONTROLLER;
 use crate::controllers;
+use crate::controllers::{quota_of, set_quota};
 use crate::log_dirs;
-use crate::stories::{Stage, Story, THREE_CONTROLLERS, story};
+use crate::stories::{CLUSTER, PATIENCE, Stage, Story, THREE_CONTROLLERS, story};
 use crate::topics::LONG;
+use ottla_base::system::simulated::net;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub const ALL: &[Story] = &[story("deleted-metadata-log", THREE_CONTROLLERS, |stage| {
-    Box::pin(deleted_metadata_log(stage))
-})];
+pub const ALL: &[Story] = &[
+    story("deleted-metadata-log", THREE_CONTROLLERS, |stage| {
+        Box::pin(deleted_metadata_log(stage))
+    }),
+    story("late-forwarded-request", CLUSTER, |stage| {
+        Box::pin(late_forwarded_request(stage))
+    }),
+];
 
 /// Two controllers have a topic, and one of them loses its segments. It must not elect the third one, which lacks the
 /// topic. After a new format it joins again, even if hidden files are left.
@@ -43,6 +52,30 @@ fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {
         if is_removed(&entry.file_name().to_string_lossy()) {
             let removed = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
             removed.expect("the folder of a node that does not run");
+        }
+    }
+}
+
+/// A broker forwards a change while its link to the controller is cut, and repeats it on a new connection. The first
+/// copy must not arrive later and undo the client's next change.
+async fn late_forwarded_request(stage: &Stage) {
+    let mut client = Client::new("admin", "");
+    client.patience = PATIENCE;
+    for seconds in [4, 7, 14] {
+        set_quota(&mut client, 1, "name", 1.0).await;
+        net::cut(1, CONTROLLER);
+        let mending = async {
+            sleep(Duration::from_secs(seconds)).await;
+            net::mend_all();
+        };
+        tokio::join!(mending, set_quota(&mut client, 1, "name", 2.0));
+        while !set_quota(&mut client, 2, "name", 3.0).await {}
+        sleep(Duration::from_secs(20)).await;
+        let quota = quota_of(&mut client, 2, "name").await;
+        if quota != Some(3.0) {
+            stage
+                .history
+                .wrong(format_args!("the quota is {quota:?} after a cut of {seconds} s"));
         }
     }
 }

@@ -11,6 +11,7 @@ use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system;
 use ottla_base::system::Instant;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::tls::{Security, Stream};
 use ottla_schema::Message;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
@@ -29,6 +30,16 @@ const SMALL_ANSWER: usize = 4096;
 
 /// Version of ApiVersions that all supported nodes understand.
 const API_VERSIONS: i16 = 3;
+
+/// What happens to data that has not reached the other side when a connection is dropped, or its process ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unsent {
+    /// The kernel goes on sending it, even for minutes. Records with `acks=0` need that.
+    Delivered,
+    /// The connection is reset. Otherwise a request that was repeated on a new connection could run once more, after
+    /// later ones: it could delete a topic that was created again, or end the next transaction.
+    Discarded,
+}
 
 /// A connection on which this process sends requests. After an error it must not be used again, because a response may
 /// still be in flight.
@@ -50,9 +61,23 @@ impl Connection {
         client_id: &str,
         patience: Duration,
     ) -> io::Result<Connection> {
+        Connection::open_with(address, security, client_id, patience, Unsent::Delivered).await
+    }
+
+    /// Like `open`, with a choice of what happens to unsent data.
+    pub(super) async fn open_with(
+        address: &Address,
+        security: &Security,
+        client_id: &str,
+        patience: Duration,
+        unsent: Unsent,
+    ) -> io::Result<Connection> {
         let port = u16::try_from(address.port).map_err(|_| invalid("no such port"))?;
         let opening = async {
             let socket = system::connect(&address.host, port).await?;
+            if unsent == Unsent::Discarded && holds(Rule::DiscardUnsent) {
+                socket.set_zero_linger()?;
+            }
             security.begin(socket, &address.host).await
         };
         let stream = within(patience, opening).await?;

@@ -3,7 +3,7 @@
 //! A node connects to a listener of another node with its own settings for the listener of that name. So the same key
 //! store and the same `sasl.jaas.config` serve both for accepting connections and for opening them.
 
-use crate::peers::connection::Connection;
+use crate::peers::connection::{Connection, Unsent};
 use crate::peers::login::{ConfigValues, Login};
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::mechanism_key;
@@ -52,7 +52,8 @@ impl Entrance {
     /// Opens a connection and logs in. `patience` applies to each step. A refused login has the kind
     /// `PermissionDenied`.
     pub async fn open(&self, address: &Address, client_id: &str, patience: Duration) -> io::Result<Connection> {
-        let mut connection = Connection::open(address, &self.way.security(), client_id, patience).await?;
+        let mut connection =
+            Connection::open_with(address, &self.way.security(), client_id, patience, Unsent::Discarded).await?;
         let denied = |reason: &String| io::Error::new(io::ErrorKind::PermissionDenied, reason.as_str());
         if let Some(login) = self.login.as_ref().map_err(denied)? {
             login.prove(&mut connection, &address.host, patience).await?;

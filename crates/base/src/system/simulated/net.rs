@@ -1,7 +1,7 @@
 //! A simulated network. Bytes can arrive late, and links between hosts can be cut, in one direction or both.
 //!
-//! As with TCP, a connection does not lose or reorder data. What is sent through a cut link arrives when the link works
-//! again.
+//! As with TCP, a connection does not lose or reorder data. What is sent through a cut link arrives with the first
+//! retransmission after the link works again. So it may arrive later than what a new connection sends.
 
 use crate::locks::Mutex;
 use crate::system::simulated::chance;
@@ -75,11 +75,24 @@ pub fn mend_all() {
 async fn passage(from: HostId, to: HostId) {
     loop {
         let mended = MENDED.notified();
-        if !NET.lock().cut.contains(&(from, to)) {
+        if !is_cut(from, to) {
             return;
         }
         mended.await;
     }
+}
+
+/// Waits for the first retransmission that gets through. The pause before each is twice that before the last one.
+async fn retransmit(from: HostId, to: HostId) {
+    let mut pause = Duration::from_millis(200);
+    while is_cut(from, to) {
+        sleep(pause).await;
+        pause *= 2;
+    }
+}
+
+fn is_cut(from: HostId, to: HostId) -> bool {
+    NET.lock().cut.contains(&(from, to))
 }
 
 /// Delay of the next bytes. It is mostly zero.
@@ -109,6 +122,8 @@ struct Flow {
     size: usize,
     /// The sender has closed the connection. Data in flight still arrives.
     closed: bool,
+    /// Once the sender has closed the connection, nothing is retransmitted.
+    resets: bool,
     /// All data has arrived, and no more will come.
     ended: bool,
     /// The receiver has closed the connection.
@@ -135,7 +150,13 @@ async fn carry(pipe: Arc<Pipe>, from: HostId, to: HostId) {
         if due > Instant::now() {
             sleep_until(due).await;
         }
-        passage(from, to).await;
+        if is_cut(from, to) {
+            retransmit(from, to).await;
+            let flow = pipe.state.lock();
+            if flow.closed && flow.resets {
+                break;
+            }
+        }
         let reader = {
             let mut flow = pipe.state.lock();
             flow.arrived.extend_from_slice(&bytes);
@@ -167,6 +188,11 @@ impl TcpStream {
 
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.addresses[1])
+    }
+
+    pub fn set_zero_linger(&self) -> io::Result<()> {
+        self.outgoing.state.lock().resets = true;
+        Ok(())
     }
 
     pub fn try_io<T>(&self, _: Interest, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
