@@ -186,7 +186,8 @@ impl MetadataStore {
     pub fn write(&self, write: &Write, now: Timestamp) -> Result<(), StoreError> {
         let log = &self.files.log;
         match write {
-            Write::QuorumState(state) => Ok(snapshots::write_quorum_state(self.files.folder(), state)?),
+            Write::QuorumState(state) => snapshots::write_quorum_state(self.files.folder(), state)
+                .map_err(|error| StoreError::new("cannot write the quorum-state of the metadata log", error)),
             Write::Append(batches) => {
                 let appended = log.append_as_follower(batches, LeaderEpoch::MAX, now);
                 appended

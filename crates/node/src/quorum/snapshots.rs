@@ -67,16 +67,24 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 /// Writes a complete snapshot, and makes it read-only. It is on the disk when this returns.
 pub fn write(folder: &Path, id: SnapshotId, bytes: &[u8]) -> io::Result<()> {
     let part = folder.join(format!("{}.part", id.file_name()));
+    if let Err(error) = write_read_only(&part, bytes) {
+        // On a full disk, the part would take the room that the log needs.
+        let _ = fs::remove_file(&part);
+        return Err(error);
+    }
     crash_point::reached();
-    let mut file = File::create(&part)?;
+    fs::rename(&part, folder.join(id.file_name()))?;
+    sync(folder)
+}
+
+fn write_read_only(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    crash_point::reached();
+    let mut file = File::create(path)?;
     crash_point::reached_before_writing(|| (&file).write_all(half(bytes)))?;
     file.write_all(bytes)?;
     file.set_permissions(fs::Permissions::from_mode(0o400))?;
     crash_point::reached();
-    system::sync_all(&file)?;
-    crash_point::reached();
-    fs::rename(&part, folder.join(id.file_name()))?;
-    sync(folder)
+    system::sync_all(&file)
 }
 
 /// Deletes everything that can be fetched from the quorum leader again. `quorum-state` stays, because it holds this
@@ -141,5 +149,23 @@ pub fn sync(folder: &Path) -> io::Result<()> {
         system::sync_all(&File::open(folder)?)
     } else {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_snapshot_that_does_not_fit_on_the_disk_leaves_no_file() {
+        let folder = system::Scratch::make().unwrap();
+        let id = SnapshotId {
+            end_offset: 5,
+            epoch: 1,
+        };
+        std::os::unix::fs::symlink("/dev/full", folder.path().join(format!("{}.part", id.file_name()))).unwrap();
+        assert!(write(folder.path(), id, b"snapshot").is_err());
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }
