@@ -188,7 +188,7 @@ fn observers_never_stand_for_election() {
 
 #[test]
 fn the_highest_possible_epoch_does_not_overflow() {
-    let mut node = Node::with_log(&[]).following(1, i32::MAX).prospective();
+    let mut node = Node::with_log(&[i32::MAX]).following(1, i32::MAX).prospective();
     node.answer(2, voted(true, i32::MAX, 1));
     assert_eq!((node.status().epoch, node.warnings.len()), (i32::MAX, 1));
 }

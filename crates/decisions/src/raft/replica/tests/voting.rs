@@ -163,3 +163,11 @@ fn requests_are_refused_when_too_many_responses_wait_for_the_disk() {
     let refusal = (0..10_000).find_map(|_| node.ask(vote(1, 1, (0, 0))));
     assert_eq!(error(refusal), ErrorCode::BrokerNotAvailable);
 }
+
+#[test]
+fn a_request_cannot_use_up_all_epochs() {
+    let mut node = served_follower();
+    let before = node.status().epoch;
+    node.ask(pre_vote(77, i32::MAX, (1, 1)));
+    assert_eq!(node.status().epoch, before);
+}
