@@ -4,6 +4,7 @@ use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
 use crate::replicas::flushed_end;
+use crate::run::Focus;
 use crate::topics::{PARTS, all_partitions};
 use ottla::cli;
 use ottla_base::system::simulated::hosts::{HostId, Life};
@@ -109,6 +110,15 @@ const OF_CLUSTERS: &[(&str, &str)] = &[
     ("min.insync.replicas", "2"),
 ];
 
+/// For `Focus::Quorum`, in place of the values above. Rolling and compacting logs would take most of the real time.
+const OF_QUORUM: &[(&str, &str)] = &[
+    ("log.roll.ms", "600000"),
+    ("log.cleaner.backoff.ms", "600000"),
+    ("log.retention.check.interval.ms", "60000"),
+    ("log.flush.offset.checkpoint.interval.ms", "60000"),
+    ("log.flush.start.offset.checkpoint.interval.ms", "60000"),
+];
+
 const OF_ONE: &[(&str, &str)] = &[
     // Large enough to leave a few pages unflushed.
     ("internal.metadata.log.segment.bytes", "30000"),
@@ -161,6 +171,7 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
     let shared = SETTINGS
         .iter()
         .chain(of_shape)
+        .chain(OF_QUORUM.iter().filter(|_| Focus::of_this_run() == Focus::Quorum))
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     own.into_iter()
         .chain(controllers::settings(node))

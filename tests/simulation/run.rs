@@ -66,6 +66,14 @@ impl Focus {
         }
     }
 
+    /// A random pause of work that is not about the quorum.
+    pub fn pause_up_to(self, longest_ms: u64) -> Duration {
+        Duration::from_millis(match self {
+            Focus::Partitions => chance::below(longest_ms),
+            Focus::Quorum => chance::below(10 * longest_ms),
+        })
+    }
+
     /// About how many minutes a seed simulates.
     pub fn minutes(self) -> u64 {
         self.time_of_faults().as_secs().div_ceil(60)
@@ -399,13 +407,8 @@ async fn supervise(cluster: Arc<Cluster>, history: Arc<History>) {
 
 /// Flushes changed files of random nodes at random times, as an operating system does.
 async fn write_back(cluster: Arc<Cluster>) {
-    // This reads all files of a node, and controllers have large snapshots.
-    let longest_ms = match Focus::of_this_run() {
-        Focus::Partitions => 2_000,
-        Focus::Quorum => 20_000,
-    };
     loop {
-        sleep(Duration::from_millis(100 + chance::below(longest_ms))).await;
+        sleep(Duration::from_millis(100) + Focus::of_this_run().pause_up_to(2_000)).await;
         let nodes = nodes();
         let node = nodes[chance::below(nodes.len() as u64) as usize];
         disk::write_back(&cluster.folder(node)).expect("a folder in memory can be read");

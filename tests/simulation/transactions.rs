@@ -6,6 +6,7 @@ use crate::cluster::losses;
 use crate::committers::committed;
 use crate::history::History;
 use crate::late::{Late, Request};
+use crate::run::Focus;
 use crate::topics::{NUMBERS, PARTS, Partition};
 use crate::writers::{batch, produced};
 use ottla_base::record::build::BatchSpec;
@@ -115,7 +116,7 @@ impl Transactional {
                 // InitProducerId aborts a transaction that is still open.
                 self.begin(&mut producer, LONG).await;
             }
-            sleep(Duration::from_millis(chance::below(600))).await;
+            sleep(Focus::of_this_run().pause_up_to(600)).await;
         }
         // Aborts the last transaction if it is still open.
         self.begin(&mut producer, LONG).await;

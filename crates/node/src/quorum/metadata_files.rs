@@ -66,6 +66,8 @@ impl StoreSettings {
             delete: false,
             segment_bytes: self.segment_bytes,
             segment_ms: self.segment_ms,
+            // Enough for a full segment. Simulations have small ones, and would spend their time on 10 MiB of zeros.
+            index_bytes: (self.segment_bytes / 100).clamp(1200, LogSettings::default().index_bytes),
             file_delete_delay_ms: self.file_delete_delay_ms,
             ..LogSettings::default()
         }
