@@ -21,6 +21,7 @@ mod registering;
 mod sockets;
 pub mod startup_lines;
 
+use crate::api;
 use crate::broker::announcing::Announcement;
 use crate::broker::folders::Folders;
 use crate::broker::listening::Listening;
@@ -41,6 +42,7 @@ use crate::replication::hosting::Hosting;
 use crate::replication::session::Sessions;
 use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
 use crate::session::logins::Logins;
+use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
 use ottla_base::clock::{SharedClock, SystemClock, milliseconds};
@@ -181,7 +183,7 @@ impl Node {
         let services = Arc::new(services(
             &config,
             authorizer,
-            process(clock, logging),
+            process(&config, clock, logging),
             &folders,
             quorum.handle(),
         ));
@@ -481,11 +483,12 @@ async fn join_quorum<T>(
     }
 }
 
-fn process(clock: SharedClock, logging: Logging) -> Process {
+fn process(config: &BrokerConfig, clock: SharedClock, logging: Logging) -> Process {
     Process {
         clock,
         fresh_id: || Uuid::from_random(random()),
         loggers: Box::new(logging),
+        request_times: config.http_listener().map(|_| RequestTimes::new(api::name_of)),
     }
 }
 

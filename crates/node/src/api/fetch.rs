@@ -63,6 +63,7 @@ pub async fn handle(
     let is_node = limits.is_node;
     if is_node {
         cx.peer.exempt();
+        cx.peer.note_follower_fetch();
     }
     let source = Source {
         cx,

@@ -19,6 +19,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: FetchRequest,
 ) -> Result<FetchResponse, Stopped> {
+    cx.peer.note_follower_fetch();
     let mut response: FetchResponse = controller.quorum.ask(&cx.peer.listener, request).await?;
     if cx.prefix.version < FIRST_WITH_ENDPOINTS {
         response.node_endpoints.clear();

@@ -423,6 +423,12 @@ fn find(key: i16, controller: bool) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key == key && api.is_on(controller))
 }
 
+/// Kafka's name of an API, such as `Produce`. Empty for a key that this program does not serve.
+pub(crate) fn name_of(key: i16) -> &'static str {
+    let api = APIS.iter().find(|api| api.key == key);
+    api.map_or("", |api| api.name.trim_end_matches("Request"))
+}
+
 /// Decodes a request without a limit on memory, and returns the future that handles it.
 fn begin<'a>(services: &'a Services, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering<'a>, Outcome> {
     begin_within(usize::MAX, services, peer, frame).map_err(|refused| match refused {

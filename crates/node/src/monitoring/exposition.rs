@@ -20,13 +20,13 @@ pub struct Exposition {
 /// All samples with the same name. Prometheus requires them to be next to each other.
 pub struct Family<'a> {
     text: &'a mut String,
-    name: &'static str,
+    name: &'a str,
 }
 
 impl Exposition {
     /// Writes the `HELP` and `TYPE` lines of a metric. Its samples are added through the result. `about` is not
     /// escaped, so it must be one line without backslashes.
-    pub fn family(&mut self, name: &'static str, kind: Kind, about: &str) -> Family<'_> {
+    pub fn family<'a>(&'a mut self, name: &'a str, kind: Kind, about: &str) -> Family<'a> {
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",

@@ -4,7 +4,7 @@
 //! Begin with `answer`, which maps paths to responses. `http` is the server.
 //!
 //! - The metrics are collected for each request, from the state of this node: `broker`, `controller`, `groups`,
-//!   `quotas` and `process` write them through `exposition`.
+//!   `quotas`, `requests` and `process` write them through `exposition`.
 //! - The page (`page`) shows the whole cluster. `cluster` and `messages` get its data as an ordinary Kafka client, so
 //!   it shows only what ACLs allow an anonymous client to see.
 
@@ -18,6 +18,7 @@ mod messages;
 mod page;
 mod process;
 mod quotas;
+mod requests;
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
@@ -46,6 +47,8 @@ pub struct Watched {
     pub is_open: AtomicBool,
     /// CPU time of the threads at the last request.
     worked: Mutex<(Instant, Duration)>,
+    /// Earlier request times, to tell the recent ones.
+    window: Mutex<requests::Window>,
 }
 
 impl Watched {
@@ -57,6 +60,7 @@ impl Watched {
             own,
             is_open: AtomicBool::new(false),
             worked: Mutex::new((Instant::now(), Duration::ZERO)),
+            window: Mutex::default(),
         }
     }
 
@@ -154,6 +158,15 @@ async fn metrics(watched: Arc<Watched>) -> Response {
             groups::write(&groups, &mut exposition);
         }
         controller::write(&watched, &mut exposition);
+        let process = &watched.services.process;
+        if let Some(times) = &process.request_times {
+            requests::write(
+                times,
+                &mut watched.window.lock(),
+                process.clock.uptime(),
+                &mut exposition,
+            );
+        }
         process::write(watched.idle_share(), &mut exposition);
         exposition.into_text()
     });

@@ -11,20 +11,25 @@ use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::ConnectionSlot;
 use crate::net::later::Later;
 use crate::net::listener::Refused;
+use crate::net::responses::Responses;
 use crate::net::{send, unread};
 use crate::services::Services;
 use crate::session::authentication::{Authentication, Heard, Session};
 use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
+use crate::session::request_times::Timing;
 use crate::session::{authentication, logins};
 use bytes::{Bytes, BytesMut};
+use ottla_base::clock::milliseconds;
 use ottla_base::system::standard_error::caused_by;
 use ottla_base::system::{Instant, Turns};
 use ottla_base::tls::Stream;
 use ottla_schema::writer::Part;
+use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
@@ -244,7 +249,7 @@ impl Connection {
     async fn serve_frames(&self, mut incoming: Incoming, mut session: Option<Session>) -> Result<(), Failure> {
         // `unsent` has finished responses that wait to share a write with the next one. `later` has responses that wait
         // for followers, and those behind them.
-        let (mut unsent, mut later) = (Vec::new(), Later::default());
+        let (mut unsent, mut later) = (Responses::default(), Later::default());
         let mut peer = self.peer.clone();
         loop {
             // With `queued.max.request.bytes`, pending responses are sent before more requests are read. Otherwise
@@ -259,7 +264,9 @@ impl Connection {
             // A Produce request may be handled while earlier ones wait for followers. Other requests might read what
             // was written, so they wait until all pending responses are sent. The same holds when the client has closed
             // its side, because it may still read the responses.
-            let goes_on = matches!(&next, Ok(Some(frame)) if api::is_produce(frame));
+            let arrived = next.as_ref().ok().and_then(Option::as_deref);
+            let goes_on = arrived.is_some_and(api::is_produce);
+            let mut timing = self.start_timing(arrived);
             while !later.is_empty() && (!goes_on || later.is_full()) {
                 self.send_next(&mut later).await?;
             }
@@ -269,7 +276,7 @@ impl Connection {
                 // Re-authentication (KIP-368): the client begins a new login on the open connection before its session
                 // expires.
                 if authentication::is_handshake(&frame) && held.may_begin_again() {
-                    self.send(std::mem::take(&mut unsent)).await?;
+                    self.send(&mut unsent).await?;
                     session = self.authenticate(Some(frame), session, &mut incoming).await?;
                     // The principal has the same name, but the client may have used other credentials, such as a
                     // delegation token.
@@ -281,24 +288,20 @@ impl Connection {
                 }
                 if held.is_over() {
                     self.count(logins::Outcome::Expired);
-                    self.send(unsent).await?;
+                    self.send(&mut unsent).await?;
                     info!(peer = %self.peer.address, "closing: the client has not proven again who it is");
                     return Ok(());
                 }
             }
-            match self
-                .meanwhile(&mut later, self.answer(&peer, frame, &mut unsent))
-                .await??
-            {
-                Outcome::Answer(parts) if later.is_empty() => unsent.extend(parts),
-                Outcome::Answer(parts) => later.add_ready(parts),
-                Outcome::Later(rest) => later.add(rest),
-                Outcome::Silence => {}
+            let answering = self.answer(&peer, frame, &mut unsent, &mut timing);
+            match self.meanwhile(&mut later, answering).await?? {
+                Outcome::Answer(parts) if later.is_empty() => unsent.add(parts, timing),
+                Outcome::Answer(parts) => later.add_ready(parts, timing),
+                Outcome::Later(rest) => later.add(rest, timing),
+                Outcome::Silence => self.record_unanswered(timing),
                 Outcome::Close(reason) => {
-                    self.send(unsent).await?;
-                    while !later.is_empty() {
-                        self.send_next(&mut later).await?;
-                    }
+                    self.send(&mut unsent).await?;
+                    self.send_all(&mut later).await?;
                     info!(peer = %self.peer.address, "closing: {reason}");
                     return Ok(());
                 }
@@ -306,20 +309,18 @@ impl Connection {
             // The client has exceeded a quota. It gets its response first, and is then not read for the throttle time
             // (KIP-219).
             if peer.muted_ms() > 0 {
-                self.send(std::mem::take(&mut unsent)).await?;
+                self.send(&mut unsent).await?;
                 // The pending responses also contain the throttle time, so they are sent before the connection is
                 // muted.
-                while !later.is_empty() {
-                    self.send_next(&mut later).await?;
-                }
+                self.send_all(&mut later).await?;
                 self.patiently(sleep(peer.silence())).await?;
             }
             // The response may wait and be sent together with the next one, unless requests of other clients could
             // delay the next one.
             let free = self.budget.is_none() && later.is_empty();
-            let may_wait = free && send::is_small(&unsent) && self.has_frame(incoming.buffer.as_ref());
+            let may_wait = free && send::is_small(&unsent.parts) && self.has_frame(incoming.buffer.as_ref());
             if !may_wait && !unsent.is_empty() {
-                self.send(std::mem::take(&mut unsent)).await?;
+                self.send(&mut unsent).await?;
             }
         }
     }
@@ -337,21 +338,53 @@ impl Connection {
         timeout(self.limits.idle, waiting).await.map_err(|_| Failure::Idle)
     }
 
-    /// Sends responses. Fails if the client reads nothing for `connections.max.idle.ms`.
-    async fn send(&self, parts: Vec<Part>) -> io::Result<()> {
-        send::send(&self.stream, parts, self.limits.idle).await
+    /// Starts to measure a request, if this node reports request times.
+    fn start_timing(&self, frame: Option<&[u8]>) -> Option<Timing> {
+        self.services.process.request_times.as_ref()?;
+        Timing::start(frame?)
+    }
+
+    /// Records the times of a request that gets no response.
+    fn record_unanswered(&self, timing: Option<Timing>) {
+        if let (Some(times), Some(timing)) = (&self.services.process.request_times, timing) {
+            let now = Instant::now();
+            times.record(&timing, now, now);
+        }
+    }
+
+    /// Sends responses, and records the times of their requests. Fails if the client reads nothing for
+    /// `connections.max.idle.ms`.
+    async fn send(&self, responses: &mut Responses) -> io::Result<()> {
+        let times = self.services.process.request_times.as_ref();
+        let measuring = times.map(|times| (times, Instant::now()));
+        send::send(&self.stream, std::mem::take(&mut responses.parts), self.limits.idle).await?;
+        if let Some((times, sending)) = measuring {
+            let sent = Instant::now();
+            for timing in responses.timings.drain(..) {
+                times.record(&timing, sending, sent);
+            }
+        }
+        Ok(())
     }
 
     /// Waits for the oldest pending response and sends it, together with those that are ready behind it.
     async fn send_next(&self, later: &mut Later) -> Result<(), Failure> {
-        let parts = self.patiently(later.next()).await?;
-        Ok(self.send(parts).await?)
+        self.patiently(later.next()).await?;
+        Ok(self.send(&mut later.leaving).await?)
+    }
+
+    /// Waits for all pending responses and sends them.
+    async fn send_all(&self, later: &mut Later) -> Result<(), Failure> {
+        while !later.is_empty() {
+            self.send_next(later).await?;
+        }
+        Ok(())
     }
 
     /// Sends to a client that may not have authenticated. Such a client might never read the response, so there is a
     /// deadline. Bytes that are already in the socket buffer are sent even after the deadline.
     async fn send_until(&self, deadline: Instant, parts: Vec<Part>) -> Result<(), Failure> {
-        let sent = timeout_at(deadline, self.send(parts)).await;
+        let sent = timeout_at(deadline, send::send(&self.stream, parts, self.limits.idle)).await;
         Ok(sent.map_err(|_| Failure::Idle)??)
     }
 
@@ -362,25 +395,25 @@ impl Connection {
         }
         let mut doing = pin!(doing);
         loop {
-            let parts = tokio::select! {
+            tokio::select! {
                 biased;
-                parts = later.next() => parts,
+                () = later.next() => {}
                 done = &mut doing => return Ok(done),
-            };
-            if let Some(done) = self.send_beside(parts, doing.as_mut()).await? {
+            }
+            if let Some(done) = self.send_beside(&mut later.leaving, doing.as_mut()).await? {
                 return Ok(done);
             }
         }
     }
 
-    /// Sends `parts` while `doing` continues, and returns the result of `doing` if it finishes first. `doing` is not
+    /// Sends responses while `doing` continues, and returns the result of `doing` if it finishes first. `doing` is not
     /// paused while the client reads slowly, because it may hold a permit that other requests wait for.
     async fn send_beside<T>(
         &self,
-        parts: Vec<Part>,
+        responses: &mut Responses,
         mut doing: Pin<&mut impl Future<Output = T>>,
     ) -> io::Result<Option<T>> {
-        let mut sending = pin!(self.send(parts));
+        let mut sending = pin!(self.send(responses));
         tokio::select! {
             biased;
             sent = &mut sending => sent.map(|()| None),
@@ -390,18 +423,35 @@ impl Connection {
 
     /// Handles a request. If it is not done once all other ready tasks of this thread had their turn, the unsent
     /// responses to earlier requests are sent first.
-    async fn answer(&self, peer: &Arc<Peer>, frame: Bytes, unsent: &mut Vec<Part>) -> Result<Outcome, Failure> {
+    async fn answer(
+        &self,
+        peer: &Arc<Peer>,
+        frame: Bytes,
+        unsent: &mut Responses,
+        timing: &mut Option<Timing>,
+    ) -> Result<Outcome, Failure> {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
-        let mut answering = pin!(self.patiently(api::answer(&self.services, peer, frame)));
+        let mut handler = pin!(api::answer(&self.services, peer, frame));
+        let measured = poll_fn(|task| {
+            let outcome = ready!(Timing::poll(timing, handler.as_mut(), task));
+            if let Some(timing) = timing {
+                timing.set_throttled(milliseconds(peer.muted_ms()));
+                if peer.was_follower_fetch() {
+                    timing.mark_as_follower_fetch();
+                }
+            }
+            Poll::Ready(outcome)
+        });
+        let mut answering = pin!(self.patiently(measured));
         if !unsent.is_empty() {
             tokio::select! {
                 biased;
                 outcome = &mut answering => return outcome,
                 () = tokio::task::yield_now() => {}
             }
-            if let Some(outcome) = self.send_beside(std::mem::take(unsent), answering.as_mut()).await? {
+            if let Some(outcome) = self.send_beside(unsent, answering.as_mut()).await? {
                 return outcome;
             }
         }

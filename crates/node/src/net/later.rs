@@ -1,8 +1,10 @@
 //! Pending responses of a connection: those to Produce requests that wait for followers, and those that are ready but
 //! have to follow them.
 
+use crate::net::responses::Responses;
 use crate::net::send;
 use crate::session::outcome::Rest;
+use crate::session::request_times::Timing;
 use ottla_schema::writer::Part;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -16,7 +18,9 @@ const MOST: usize = 100;
 #[derive(Default)]
 pub struct Later {
     /// In the order of the requests.
-    answers: VecDeque<PendingAnswer>,
+    answers: VecDeque<(PendingAnswer, Option<Timing>)>,
+    /// The responses that `next` has taken from the queue. The caller sends them at once.
+    pub leaving: Responses,
 }
 
 enum PendingAnswer {
@@ -33,44 +37,43 @@ impl Later {
     /// of them would fill the memory. Responses that wait for followers are small.
     pub fn is_full(&self) -> bool {
         let is_large = |answer: &PendingAnswer| matches!(answer, PendingAnswer::Ready(parts) if !send::is_small(parts));
-        self.answers.len() >= MOST || self.answers.back().is_some_and(is_large)
+        self.answers.len() >= MOST || self.answers.back().is_some_and(|(answer, _)| is_large(answer))
     }
 
     /// Queues the response to a Produce request that still waits for followers.
-    pub fn add(&mut self, rest: Rest) {
-        self.answers.push_back(PendingAnswer::Waiting(rest));
+    pub fn add(&mut self, rest: Rest, timing: Option<Timing>) {
+        self.answers.push_back((PendingAnswer::Waiting(rest), timing));
     }
 
     /// Queues a finished response that must not overtake the pending ones.
-    pub fn add_ready(&mut self, parts: Vec<Part>) {
-        self.answers.push_back(PendingAnswer::Ready(parts));
+    pub fn add_ready(&mut self, parts: Vec<Part>, timing: Option<Timing>) {
+        self.answers.push_back((PendingAnswer::Ready(parts), timing));
     }
 
-    /// Returns responses that can be sent: the first one as soon as it is ready, together with all that are ready
-    /// behind it. Cancelling this call loses nothing.
-    pub async fn next(&mut self) -> Vec<Part> {
+    /// Moves responses to `leaving`: the first one as soon as it is ready, together with all that are ready behind
+    /// it. Cancelling this call loses nothing.
+    pub async fn next(&mut self) {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
     /// Takes responses from the front of the queue, up to the first one that still waits. Those behind it are not
     /// polled.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Part>> {
-        let mut leaving = Vec::new();
-        while let Some(first) = self.answers.front_mut() {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some((first, timing)) = self.answers.front_mut() {
             let parts = match first {
                 PendingAnswer::Ready(parts) => std::mem::take(parts),
-                PendingAnswer::Waiting(rest) => match rest.as_mut().poll(cx) {
+                PendingAnswer::Waiting(rest) => match Timing::poll(timing, rest.as_mut(), cx) {
                     Poll::Ready(parts) => parts,
                     Poll::Pending => break,
                 },
             };
-            leaving.extend(parts);
+            self.leaving.add(parts, timing.take());
             self.answers.pop_front();
         }
-        if leaving.is_empty() {
+        if self.leaving.is_empty() {
             Poll::Pending
         } else {
-            Poll::Ready(leaving)
+            Poll::Ready(())
         }
     }
 }

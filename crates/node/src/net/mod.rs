@@ -12,5 +12,6 @@ pub mod connection_limits;
 mod later;
 pub mod listener;
 mod pace;
+mod responses;
 pub mod send;
 mod unread;

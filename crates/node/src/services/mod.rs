@@ -14,6 +14,7 @@ pub use metadata::Metadata;
 pub use partitions::Partitions;
 
 use crate::session::logins::Logins;
+use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
 use ottla_base::clock::SharedClock;
@@ -32,12 +33,15 @@ pub struct Services {
     pub security: ClientSecurity,
 }
 
-/// What belongs to this process and not to the cluster: its clock, its random ids and its log levels.
+/// What belongs to this process and not to the cluster: its clock, its random ids, its log levels and the
+/// times of its requests.
 pub struct Process {
     pub clock: SharedClock,
     /// Returns a new random id.
     pub fresh_id: fn() -> Uuid,
     pub loggers: Box<dyn Loggers + Send + Sync>,
+    /// `None` if there is no HTTP listener that could report them.
+    pub request_times: Option<RequestTimes>,
 }
 
 /// Decides which clients may log in, what they may do, and how much of this node they may use.

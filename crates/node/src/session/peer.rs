@@ -26,6 +26,8 @@ pub struct Peer {
     muted_ms: Arc<AtomicI32>,
     /// Whether the current request is exempt from the request quota.
     exempt: Arc<AtomicBool>,
+    /// Whether the current request is the fetch of a follower. Those have request times of their own.
+    follower_fetch: Arc<AtomicBool>,
     /// State of this client's telemetry.
     pub reporter: Arc<Reporter>,
     /// The endpoint that this client is told for this broker, if it differs from the registered one.
@@ -45,6 +47,7 @@ impl Peer {
             forwarded: false,
             muted_ms: Arc::default(),
             exempt: Arc::default(),
+            follower_fetch: Arc::default(),
             reporter: Arc::default(),
             told: None,
         }
@@ -74,6 +77,16 @@ impl Peer {
     /// Whether the last request was exempt. This resets the flag.
     pub fn was_exempt(&self) -> bool {
         self.exempt.load(Ordering::Relaxed) && self.exempt.swap(false, Ordering::Relaxed)
+    }
+
+    /// Notes that the current request is the fetch of a follower.
+    pub fn note_follower_fetch(&self) {
+        self.follower_fetch.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the last request was the fetch of a follower. This resets the flag.
+    pub fn was_follower_fetch(&self) -> bool {
+        self.follower_fetch.load(Ordering::Relaxed) && self.follower_fetch.swap(false, Ordering::Relaxed)
     }
 
     /// Mutes the connection after the current response, because the client has exceeded a quota.
