@@ -4,7 +4,7 @@
 //! Begin with `answer`, which maps paths to responses. `http` is the server.
 //!
 //! - The metrics are collected for each request, from the state of this node: `broker`, `controller`, `groups`,
-//!   `quotas`, `requests` and `process` write them through `exposition`.
+//!   `quotas`, `requests`, `topics` and `process` write them through `exposition`.
 //! - The page (`page`) shows the whole cluster. `cluster` and `messages` get its data as an ordinary Kafka client, so
 //!   it shows only what ACLs allow an anonymous client to see.
 
@@ -19,6 +19,7 @@ mod page;
 mod process;
 mod quotas;
 mod requests;
+mod topics;
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
@@ -156,6 +157,7 @@ async fn metrics(watched: Arc<Watched>) -> Response {
                 &mut exposition,
             );
             groups::write(&groups, &mut exposition);
+            topics::write(&watched, &mut exposition);
         }
         controller::write(&watched, &mut exposition);
         let process = &watched.services.process;
