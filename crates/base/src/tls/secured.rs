@@ -35,6 +35,9 @@ pub struct Secured {
     client: Arc<ClientConfig>,
     /// Like `client`, but without a check of the host name.
     any_name: Arc<ClientConfig>,
+    /// The trusted certificates together with the node's own chain, for `nameless`. A listener that only clients use
+    /// often has no trust store, and the node could not connect to itself otherwise.
+    with_own_chain: Trust,
 }
 
 impl Secured {
@@ -44,7 +47,9 @@ impl Secured {
         let (provider, versions) = suites::allowed(&settings.protocols, &settings.suites)?;
         let provider = Arc::new(provider);
         let algorithms = provider.signature_verification_algorithms;
-        let identity = store::identity(&settings)?.map(|(key, chain)| {
+        let identity = store::identity(&settings)?;
+        let own_chain = identity.as_ref().map(|(_, chain)| chain.clone()).unwrap_or_default();
+        let identity = identity.map(|(key, chain)| {
             let key = provider
                 .key_provider
                 .load_private_key(key)
@@ -95,6 +100,7 @@ impl Secured {
             server: identity.as_ref().map(server).transpose()?,
             client: client(settings.checks_names)?,
             any_name: client(false)?,
+            with_own_chain: Trust::new(&[trusted, own_chain].concat(), algorithms),
             shown,
             settings,
         })
@@ -102,8 +108,10 @@ impl Secured {
 
     /// A variant without a client certificate, and without resumption of sessions that had one.
     fn nameless(&self) -> Secured {
-        let nameless = |client: &Arc<ClientConfig>| {
-            let mut client = ClientConfig::clone(client);
+        let nameless = |checks_names| {
+            let (mut client, mut trust) = (ClientConfig::clone(&self.client), self.with_own_chain.clone());
+            trust.checks_names = checks_names;
+            client.dangerous().set_certificate_verifier(Arc::new(trust));
             client.client_auth_cert_resolver = Arc::new(Nobody);
             client.resumption = Resumption::disabled();
             Arc::new(client)
@@ -114,14 +122,20 @@ impl Secured {
             shown: None,
             trusts_by_store: self.trusts_by_store,
             server: None,
-            client: nameless(&self.client),
-            any_name: nameless(&self.any_name),
+            client: nameless(self.settings.checks_names),
+            any_name: nameless(false),
+            with_own_chain: self.with_own_chain.clone(),
         }
     }
 
     /// Whether there is a private key, without which no connection can be accepted.
     pub fn serves(&self) -> bool {
         self.server.is_some()
+    }
+
+    /// Whether clients must show a certificate.
+    pub fn requires_certificate(&self) -> bool {
+        self.settings.client_auth == ClientAuth::Required
     }
 
     /// Whether the settings and the files are unchanged.

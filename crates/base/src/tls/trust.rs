@@ -20,6 +20,7 @@ use std::sync::Arc;
 use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 
 /// The trusted certificates of a listener or client.
+#[derive(Clone)]
 pub struct Trust {
     /// All certificates of the trust store.
     known: Vec<CertificateDer<'static>>,
