@@ -30,7 +30,8 @@ impl BrokerConfig {
         self.way(self.controller_listener_names().first().map_or("", String::as_str))
     }
 
-    fn way(&self, listener: &str) -> ListenerAccess {
+    /// How to connect to other nodes on this listener.
+    pub fn way(&self, listener: &str) -> ListenerAccess {
         ListenerAccess {
             stores: self.tls.clone(),
             listener: listener.to_owned(),

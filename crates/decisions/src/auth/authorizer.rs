@@ -99,6 +99,14 @@ impl Authorizer {
         rule
     }
 
+    /// Whether the principal may have more rights from another address: an ACL allows something only elsewhere, or
+    /// denies something only here.
+    pub fn may_gain_elsewhere(&self, acls: &Acls, asker: &Asker) -> bool {
+        let mut for_one_host = acls.naming(&asker.principal).filter(|acl| acl.host != WILDCARD);
+        let denies = |acl: &Acl| acl.permission_type == Permission::Deny.code();
+        !self.super_users.contains(&asker.principal) && for_one_host.any(|acl| denies(acl) == is_at(acl, asker.host))
+    }
+
     /// Whether the principal may do this on at least one resource of the type. A denied prefix overrides all allowed
     /// names and prefixes that begin with it.
     pub fn judge_any(&self, acls: &Acls, asker: &Asker, operation: Operation, kind: ResourceType) -> bool {

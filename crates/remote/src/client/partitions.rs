@@ -159,7 +159,8 @@ impl Client {
     }
 }
 
-fn list_offsets(partitions: Vec<(&TopicPartition, i64)>) -> ListOffsetsRequest {
+/// A request for the offset at a timestamp in each of these partitions.
+pub fn list_offsets(partitions: Vec<(&TopicPartition, i64)>) -> ListOffsetsRequest {
     let topics = by_topic(partitions)
         .into_iter()
         .map(|(topic, partitions)| ListOffsetsTopic {

@@ -1,6 +1,6 @@
 //! Settings of a client: bootstrap servers, and the properties of Kafka's clients.
 
-use crate::peers::login::Login;
+pub use crate::peers::login::Login;
 use ottla_base::config::Properties;
 use ottla_base::config::tls::client_security;
 use ottla_base::config::voters::{Address, parse_address};

@@ -8,7 +8,7 @@
 //! `OnDelivery` callback.
 
 mod keeper;
-mod partitioner;
+pub mod partitioner;
 mod queue;
 mod sender;
 pub mod settings;
