@@ -1,12 +1,14 @@
 //! Metrics, with the names that dashboards use, and the health check.
 
 use crate::quotas;
-use crate::support::client::{Client, produce_request};
+use crate::support::client::{Client, fetch_request, produce_request};
 use crate::support::{Broker, Start, TestFolder, roles, users};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, Codec};
 use ottla_base::types::ErrorCode;
+use ottla_schema::fetch_request::FetchRequest;
+use ottla_schema::fetch_response::FetchResponse;
 use ottla_schema::produce_response::ProduceResponse;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -21,7 +23,7 @@ struct Watched {
 }
 
 /// A port that is free right now. If another process takes it, the node reports that.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
@@ -129,6 +131,80 @@ fn metrics_of_the_strimzi_dashboard_exist_and_count_client_traffic() {
     let connections =
         "kafka_server_socket_server_metrics_connection_count{listener=\"PLAINTEXT\",networkProcessor=\"0\"}";
     assert_eq!(metrics[connections], 1.0);
+}
+
+#[test]
+fn request_times_tell_waiting_from_work() {
+    let watched = start();
+    let mut client = Client::connect(watched.broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let waiting = FetchRequest {
+        max_wait_ms: 300,
+        min_bytes: 1,
+        ..fetch_request("t", 0, 0)
+    };
+    let _: FetchResponse = client.call(12, &waiting).unwrap();
+    let of_follower = FetchRequest {
+        replica_id: 2,
+        max_wait_ms: 0,
+        ..waiting
+    };
+    let _: FetchResponse = client.call(12, &of_follower).unwrap();
+    let records = || crate::support::log::batch("t", 1, 10, BatchSpec::default());
+    client.ask(9, &produce_request(0, "t", 0, records())).unwrap();
+    client.produce("t", 0, records()).unwrap();
+    // A request is counted after its response is sent, and before the next one is handled.
+    client.metadata().unwrap();
+    let metrics = watched.metrics();
+    for (request, count) in [
+        ("Produce", 2.0),
+        ("Fetch", 2.0),
+        ("FetchConsumer", 1.0),
+        ("CreateTopics", 1.0),
+    ] {
+        let name = format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{request}\"}}");
+        assert_eq!(metrics[&name], count, "{request}");
+    }
+    let median = |step: &str| {
+        metrics[&format!("kafka_network_requestmetrics_{step}timems{{request=\"FetchConsumer\",quantile=\"0.50\"}}")]
+    };
+    let steps = ["requestqueue", "local", "remote", "responsequeue", "responsesend"].map(median);
+    assert!(
+        median("total") > 280.0 && median("local") > 0.0 && median("remote") > median("local"),
+        "{steps:?}"
+    );
+    assert!(
+        (steps.iter().sum::<f64>() / median("total") - 1.0).abs() < 0.15,
+        "{steps:?}"
+    );
+    assert_eq!(median("throttle"), 0.0);
+}
+
+#[test]
+fn partitions_have_the_metrics_of_the_kafka_exporter() {
+    let watched = start();
+    let mut client = Client::connect(watched.broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let records = crate::support::log::batch("t", 5, 10, BatchSpec::default());
+    assert_eq!(client.produce("t", 1, records).unwrap().error_code, 0);
+    assert_eq!(client.delete_records("t", 1, 2).unwrap(), Ok(2));
+    let metrics = watched.metrics();
+    for (name, value) in [
+        ("current_offset", 5.0),
+        ("oldest_offset", 2.0),
+        ("leader", 1.0),
+        ("leader_is_preferred", 1.0),
+        ("replicas", 1.0),
+        ("in_sync_replica", 1.0),
+        ("under_replicated_partition", 0.0),
+    ] {
+        let name = format!("kafka_topic_partition_{name}{{topic=\"t\",partition=\"1\"}}");
+        assert_eq!(metrics[&name], value, "{name}");
+    }
+    assert_eq!(metrics["kafka_topic_partitions{topic=\"t\"}"], 2.0);
+    assert_eq!(metrics["kafka_brokers"], 1.0);
 }
 
 /// A batch that unpacks to more than 4 MiB is validated in a second attempt, on another thread.
