@@ -118,6 +118,7 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "monitoring",
         &[
+            "auth",
             "client",
             "group",
             "metadata",

@@ -187,7 +187,7 @@ fn http_requests_do_not_get_the_permissions_of_the_broker() {
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 503 "), "{path}: {answer}");
+        assert!(answer.starts_with("HTTP/1.1 403 "), "{path}: {answer}");
     }
 }
 

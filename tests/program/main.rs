@@ -24,6 +24,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod observer;
+mod page;
 mod producer;
 mod quotas;
 mod records;

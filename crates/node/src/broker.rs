@@ -171,6 +171,7 @@ impl Node {
         }
         let sockets = sockets::bind(&config)?;
         let watchers = monitoring_listener::bind(&config)?;
+        let http = watchers.as_ref().map(|socket| socket.address);
         let folders = Folders::open(&config, open_files.logs, clock.now())?;
         let opened = Opened {
             config,
@@ -189,18 +190,17 @@ impl Node {
         ));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             opened.sockets.into_iter().partition(|bound| bound.controller);
-        let as_controller = Announcement::new(&config, &of_controller, startup_lines);
+        let as_controller = Announcement::new(&config, &of_controller, http, startup_lines);
         let joining = async {
             let listen = Listening::start(of_controller, &services, open_files.connections);
             let follow = follow_metadata(&services, timing.register_until, lacks_keys);
             let (listening, (mut observing, fetchers)) = join_quorum(&services, listen, follow, as_controller).await?;
             let config = services.metadata.config();
             let sockets = sockets::follow(of_broker, &config);
-            let announcement = Announcement::new(&config, &sockets, startup_lines);
-            let own = monitoring_listener::own_address(&config, &sockets);
+            let announcement = Announcement::new(&config, &sockets, http, startup_lines);
             let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request).transpose()?;
-            let watching = watchers.map(|socket| Watching::start(socket, &services, listening.connections(), own));
+            let watching = watchers.map(|socket| Watching::start(socket, &services, listening.connections(), &sockets));
             let broker = match request {
                 Some(request) => Some(Broker::start(request, timing, &services, &mut observing, &fetchers).await?),
                 None => None,

@@ -12,10 +12,20 @@ use crate::tls::Stores;
 use crate::types::NodeId;
 use std::sync::Arc;
 
-/// Listener for metrics and health checks. The only key that Apache Kafka does not have.
+/// Listener for metrics and health checks. This key and the next two are the only ones that Apache Kafka does not have.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
+/// Name of the Kafka listener through which the web page reaches the brokers.
+pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
+/// Whether the web page may make changes.
+pub const HTTP_WRITES: &str = "ottla.http.writes";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 3] = [HTTP_LISTENER, "super.users", "allow.everyone.if.no.acl.found"];
+const OF_OTHERS: [&str; 5] = [
+    HTTP_LISTENER,
+    HTTP_CLIENT_LISTENER,
+    HTTP_WRITES,
+    "super.users",
+    "allow.everyone.if.no.acl.found",
+];
 
 /// The roles of a node, from `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +157,11 @@ impl BrokerConfig {
     /// Address for metrics and health checks. `None` if it is not configured.
     pub fn http_listener(&self) -> Option<&str> {
         self.given.get(HTTP_LISTENER).map(String::as_str)
+    }
+
+    /// The listener that the web page has to use. `None` lets the page choose.
+    pub fn http_client_listener(&self) -> Option<&str> {
+        self.given.get(HTTP_CLIENT_LISTENER).map(|name| name.trim())
     }
 
     /// Unknown keys. Plug-ins of Kafka would read them, so they only cause a warning.

@@ -8,6 +8,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::Roles;
 use ottla_base::system::announce;
 use ottla_base::types::{NodeId, Timestamp};
+use std::net::SocketAddr;
 
 /// What to print when the node is ready.
 pub struct Announcement {
@@ -17,11 +18,18 @@ pub struct Announcement {
     listeners: String,
     /// Ottla's own line.
     line: String,
+    /// The address of the HTTP listener, if there is one.
+    http: Option<SocketAddr>,
 }
 
 impl Announcement {
     /// `sockets`: the listeners for clients, or the controller's listeners if the node is no broker.
-    pub fn new(config: &BrokerConfig, sockets: &[Bound], startup_lines: StartupLines) -> Announcement {
+    pub fn new(
+        config: &BrokerConfig,
+        sockets: &[Bound],
+        http: Option<SocketAddr>,
+        startup_lines: StartupLines,
+    ) -> Announcement {
         let told = sockets.iter().filter_map(|bound| bound.socket.local_addr().ok());
         let told: Vec<String> = told.map(|address| address.to_string()).collect();
         let (id, listeners) = (config.node_id, told.join(", "));
@@ -39,6 +47,7 @@ impl Announcement {
             roles: config.roles,
             listeners,
             line,
+            http,
         }
     }
 
@@ -52,6 +61,13 @@ impl Announcement {
             date: &date::log_date(now),
         };
         announce(&self.line);
+        match self.http {
+            Some(http) if self.roles.broker => {
+                announce(format!("The page is at http://{http}/ with /metrics and /health"))
+            }
+            Some(http) => announce(format!("The metrics are at http://{http}/metrics")),
+            None => {}
+        }
         self.startup_lines.lines(&node).iter().for_each(announce);
     }
 }

@@ -3,20 +3,29 @@
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, sockets};
 use crate::monitoring;
-use crate::monitoring::{Connections, Watched};
+use crate::monitoring::{Connections, Page, Watched, Writes};
 use crate::services::Services;
 use ottla_base::config::BrokerConfig;
-use ottla_base::config::broker::HTTP_LISTENER;
+use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};
 use ottla_base::config::voters::Address;
 use ottla_base::system;
 use ottla_base::system::TcpListener;
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::error;
+
+/// The socket of the HTTP listener, before it serves.
+pub struct HttpSocket {
+    socket: TcpListener,
+    /// The address for a browser on this machine.
+    pub address: SocketAddr,
+    writes: Writes,
+}
 
 /// The running HTTP listener.
 pub struct Watching {
@@ -27,7 +36,7 @@ pub struct Watching {
 
 /// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the
 /// start at once.
-pub fn bind(config: &BrokerConfig) -> Result<Option<TcpListener>, Failure> {
+pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, Failure> {
     let Some(address) = config.http_listener() else {
         return Ok(None);
     };
@@ -40,32 +49,69 @@ pub fn bind(config: &BrokerConfig) -> Result<Option<TcpListener>, Failure> {
         port: port.parse::<u16>().map_err(|_| unreadable())?.into(),
         protocol: SecurityProtocol::Plaintext,
     };
-    sockets::listen(&endpoint, sockets::options(config)).map(Some)
+    check_client_listener(config)?;
+    let socket = sockets::listen(&endpoint, sockets::options(config))?;
+    let bound = socket
+        .local_addr()
+        .map_err(|error| format!("{HTTP_LISTENER}: {error}"))?;
+    Ok(Some(HttpSocket {
+        socket,
+        address: reachable(bound),
+        writes: writes(config, bound)?,
+    }))
 }
 
-/// An address at which this machine can reach this broker's listener for other brokers.
-pub fn own_address(config: &BrokerConfig, sockets: &[Bound]) -> Address {
-    let between = sockets
-        .iter()
-        .find(|bound| bound.endpoint.listener == config.inter_broker_listener);
-    let address = between.and_then(|bound| bound.socket.local_addr().ok());
-    let address = address.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
-    let host = match address.ip() {
-        ip if ip.is_unspecified() => IpAddr::from(Ipv4Addr::LOCALHOST),
-        ip => ip,
+/// Checks that the listener for the page exists, if one is named.
+fn check_client_listener(config: &BrokerConfig) -> Result<(), Failure> {
+    let Some(name) = config.http_client_listener().filter(|_| config.roles.broker) else {
+        return Ok(());
     };
-    Address {
-        host: host.to_string(),
-        port: address.port().into(),
+    let mut listeners = config.broker_listeners();
+    if listeners.any(|endpoint| endpoint.listener.eq_ignore_ascii_case(name)) {
+        Ok(())
+    } else {
+        Err(format!(
+            "{HTTP_CLIENT_LISTENER}={name}: this broker has no such listener"
+        ))
     }
 }
 
+fn writes(config: &BrokerConfig, address: SocketAddr) -> Result<Writes, Failure> {
+    match config.given().get(HTTP_WRITES).map(|text| text.trim()) {
+        None if address.ip().to_canonical().is_loopback() => Ok(Writes::Direct),
+        None => Ok(Writes::Off),
+        Some(text) if text.eq_ignore_ascii_case("true") => Ok(Writes::On),
+        Some(text) if text.eq_ignore_ascii_case("false") => Ok(Writes::Off),
+        Some(text) => Err(format!("{HTTP_WRITES}={text}: true or false is needed")),
+    }
+}
+
+/// The address at which this machine reaches a socket that listens on `bound`.
+fn reachable(bound: SocketAddr) -> SocketAddr {
+    if bound.ip().is_unspecified() {
+        (Ipv4Addr::LOCALHOST, bound.port()).into()
+    } else {
+        bound
+    }
+}
+
+/// The addresses at which this machine reaches the listeners of this broker, by name.
+fn own_addresses(sockets: &[Bound]) -> BTreeMap<String, Address> {
+    let addresses = sockets.iter().filter_map(|bound| {
+        let address = reachable(bound.socket.local_addr().ok()?);
+        let (host, port) = (address.ip().to_string(), address.port().into());
+        Some((bound.endpoint.listener.clone(), Address { host, port }))
+    });
+    addresses.collect()
+}
+
 impl Watching {
-    /// `own`: the address at which the web page can reach this broker.
-    pub fn start(socket: TcpListener, services: &Arc<Services>, connections: Connections, own: Address) -> Watching {
+    /// `sockets`: the listeners of this broker, through which the web page reaches it.
+    pub fn start(http: HttpSocket, services: &Arc<Services>, connections: Connections, sockets: &[Bound]) -> Watching {
         let (stop, stopping) = watch::channel(false);
-        let watched = Arc::new(Watched::new(services.clone(), connections, own));
-        let serving = system::spawn(monitoring::serve(socket, watched.clone(), stopping));
+        let page = Page::new(own_addresses(sockets), http.writes);
+        let watched = Arc::new(Watched::new(services.clone(), connections, page));
+        let serving = system::spawn(monitoring::serve(http.socket, watched.clone(), stopping));
         Watching { watched, stop, serving }
     }
 
@@ -79,6 +125,35 @@ impl Watching {
         self.stop.send_replace(true);
         if let Err(failure) = self.serving.await {
             error!("the HTTP listener for monitoring did not stop cleanly: {failure}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::config::Properties;
+
+    #[test]
+    fn the_page_makes_changes_by_default_only_on_a_loopback_address() {
+        for (address, setting, expected) in [
+            ("127.0.0.1:80", None, Some(Writes::Direct)),
+            ("[::1]:80", None, Some(Writes::Direct)),
+            ("0.0.0.0:80", None, Some(Writes::Off)),
+            ("192.0.2.1:80", None, Some(Writes::Off)),
+            ("0.0.0.0:80", Some("true"), Some(Writes::On)),
+            ("127.0.0.1:80", Some("no"), None),
+        ] {
+            let given: Properties = setting
+                .iter()
+                .map(|text| (HTTP_WRITES.to_owned(), text.to_string()))
+                .collect();
+            let config = BrokerConfig::from_properties(&given).unwrap();
+            assert_eq!(
+                writes(&config, address.parse().unwrap()).ok(),
+                expected,
+                "{address} {setting:?}"
+            );
         }
     }
 }

@@ -1,11 +1,12 @@
-//! A small HTTP server for monitoring: one GET request per connection.
+//! A small HTTP server for monitoring: one request per connection.
 //!
-//! It has no TLS, no authentication and no keep-alive. Its limits have one aim: a health probe must get its response
+//! It has no TLS and no keep-alive. Its limits have one aim: a health probe must get its response
 //! even while other clients hold connections open or ask for expensive pages.
 
 use ottla_base::percent::decode_leniently;
 use ottla_base::system;
 use ottla_base::system::{TcpListener, TcpStream};
+use std::borrow::Cow;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
@@ -17,10 +18,14 @@ use tokio::time::{sleep, timeout};
 
 /// Maximum number of open connections; more wait in the system's queue.
 const MOST_CONNECTIONS: usize = 64;
-/// Maximum number of requests that are handled at once, except those to `/health`. All other connections only send or
-/// receive, and can be closed to make room.
+/// Maximum number of requests that are handled at once, except those to `/health` and `/metrics`. All other
+/// connections only send or receive, and can be closed to make room.
 const MOST_ANSWERED: usize = 16;
-/// Maximum size of a request. It is large because browsers send the cookies of all programs that ever ran on the same
+/// The same for `/metrics`. It has its own limit, because requests of the page may wait for brokers that hang.
+const MOST_SCRAPES: usize = 4;
+/// Maximum size of the body of a POST request.
+const LARGEST_BODY: usize = 256 << 10;
+/// Maximum size of the headers. It is large because browsers send the cookies of all programs that ever ran on the same
 /// host.
 const LARGEST_HEAD: usize = 64 << 10;
 /// Maximum number of headers in a request.
@@ -40,14 +45,29 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub const HEALTH: &str = "/health";
 pub const METRICS: &str = "/metrics";
 
-/// A client's request.
-#[derive(Debug, PartialEq, Eq)]
+/// The methods that are served. The response to HEAD has no body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    Get,
+    Head,
+    Post,
+}
+
+/// A client's request. It may contain a password, so it has no `Debug`.
 pub struct Request {
+    pub method: Method,
     pub path: String,
     /// Names and values of the query string.
     pub query: Vec<(String, String)>,
-    /// Whether this is a HEAD request, whose response has no body.
-    is_head: bool,
+    pub body: Vec<u8>,
+    /// The address of the client.
+    pub peer: IpAddr,
+    /// The token in `Authorization: Bearer TOKEN`.
+    pub token: Option<String>,
+    /// Whether another web site may have made the browser send this request.
+    pub is_cross_site: bool,
+    /// Whether a proxy says that it has forwarded this request.
+    pub is_forwarded: bool,
     /// Host name in the request; `None` for an IP address or `localhost`.
     host_name: Option<String>,
 }
@@ -105,6 +125,7 @@ pub trait Site: Clone + Send + Sync + 'static {
 struct Places {
     connections: Arc<Semaphore>,
     turns: Semaphore,
+    scrapes: Semaphore,
 }
 
 /// Serves until `stop` changes. Each connection gets one response and is closed.
@@ -112,6 +133,7 @@ pub async fn serve(socket: TcpListener, site: impl Site, mut stop: watch::Receiv
     let places = Arc::new(Places {
         connections: Arc::new(Semaphore::new(MOST_CONNECTIONS)),
         turns: Semaphore::new(MOST_ANSWERED),
+        scrapes: Semaphore::new(MOST_SCRAPES),
     });
     loop {
         // The semaphore is never closed.
@@ -122,38 +144,43 @@ pub async fn serve(socket: TcpListener, site: impl Site, mut stop: watch::Receiv
             accepted = socket.accept() => accepted,
             _ = stop.wait_for(|stopping| *stopping) => return,
         };
-        let Ok((stream, _)) = accepted else {
+        let Ok((stream, peer)) = accepted else {
             sleep(PAUSE).await;
             continue;
         };
         let (site, places) = (site.clone(), places.clone());
         system::spawn(async move {
             // An error means that the client has disconnected, so it can be ignored.
-            let _ = timeout(PATIENCE, exchange(stream, &site, &places)).await;
+            let _ = timeout(PATIENCE, exchange(stream, peer.ip().to_canonical(), &site, &places)).await;
             drop(place);
         });
     }
 }
 
 /// Serves one connection: reads the request, checks its host name, and writes the response.
-async fn exchange(mut stream: TcpStream, site: &impl Site, places: &Places) -> io::Result<()> {
+async fn exchange(mut stream: TcpStream, peer: IpAddr, site: &impl Site, places: &Places) -> io::Result<()> {
     let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     let is_local = stream.local_addr().is_ok_and(is_loopback);
     let mut is_head = false;
-    let response = match places.unless_others_wait(PATIENCE_TO_ASK, read(&mut stream)).await? {
+    let response = match places
+        .unless_others_wait(PATIENCE_TO_ASK, read(&mut stream, peer))
+        .await?
+    {
         Parsed::Request(request) if !request.may_be_answered(is_local, |name| site.is_called(name)) => {
             Response::text(403, "call this node by its address or by its advertised name\n")
         }
         Parsed::Request(request) => {
-            is_head = request.is_head;
+            is_head = request.method == Method::Head;
             // A health probe does not wait for other requests.
             let _turn = match request.path.as_str() {
                 HEALTH => None,
-                _ => Some(places.turn().await?),
+                METRICS => Some(places.turn(&places.scrapes).await?),
+                _ => Some(places.turn(&places.turns).await?),
             };
             site.answer(request).await
         }
-        Parsed::OtherMethod => Response::text(405, "only GET and HEAD\n"),
+        Parsed::OtherMethod => Response::text(405, "only GET, HEAD and POST\n"),
+        Parsed::TooLarge => Response::text(413, "The request is too large."),
         Parsed::Partial | Parsed::Nonsense => Response::text(400, "not understood\n"),
     };
     stream.write_all(&head_of(&response)).await?;
@@ -167,8 +194,8 @@ async fn exchange(mut stream: TcpStream, site: &impl Site, places: &Places) -> i
 
 impl Places {
     /// Waits until another request may be handled.
-    async fn turn(&self) -> io::Result<SemaphorePermit<'_>> {
-        let turn = async { self.turns.acquire().await.map_err(io::Error::other) };
+    async fn turn<'a>(&self, turns: &'a Semaphore) -> io::Result<SemaphorePermit<'a>> {
+        let turn = async { turns.acquire().await.map_err(io::Error::other) };
         self.unless_others_wait(PATIENCE_IN_A_CROWD, turn).await
     }
 
@@ -190,33 +217,39 @@ impl Places {
     }
 }
 
-/// Reads until the request's headers are complete, the client closes, or `LARGEST_HEAD` is reached.
-async fn read(stream: &mut TcpStream) -> io::Result<Parsed> {
-    let mut head = Vec::new();
+/// Reads until the request is complete or too large, or the client closes.
+async fn read(stream: &mut TcpStream, peer: IpAddr) -> io::Result<Parsed> {
+    let mut bytes = Vec::new();
     loop {
         let mut piece = [0; 4096];
         let length = stream.read(&mut piece).await?;
-        head.extend_from_slice(piece.get(..length).unwrap_or_default());
-        match parse(&head) {
-            Parsed::Partial if length > 0 && head.len() < LARGEST_HEAD => {}
+        bytes.extend_from_slice(piece.get(..length).unwrap_or_default());
+        match parse(&bytes, peer) {
+            Parsed::Partial if length > 0 => {}
             parsed => return Ok(parsed),
         }
     }
 }
 
-/// The status line and the headers. The security policy keeps the page from loading anything from other hosts.
+/// The status line and the headers. The security policy is a second defence against records that contain HTML: the
+/// browser runs only the page's own script files, and refuses to parse strings as HTML. It also keeps other sites from
+/// showing the page in a frame, where they could trick the viewer into a click.
 fn head_of(response: &Response) -> Vec<u8> {
     let reason = match response.status {
         200 => "OK",
         400 => "Bad Request",
+        401 => "Unauthorized",
         403 => "Forbidden",
         404 => "Not Found",
         405 => "Method Not Allowed",
+        413 => "Content Too Large",
+        429 => "Too Many Requests",
         503 => "Service Unavailable",
         _ => "Error",
     };
     let (status, kind, length) = (response.status, response.kind, response.body.len());
-    let policy = "default-src 'self' 'unsafe-inline'; img-src data:";
+    let policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+                  base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
     format!(
         "HTTP/1.1 {status} {reason}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nCache-Control: no-store\r\n\
          X-Content-Type-Options: nosniff\r\nContent-Security-Policy: {policy}\r\nConnection: close\r\n\r\n"
@@ -227,44 +260,84 @@ fn head_of(response: &Response) -> Vec<u8> {
 /// Result of parsing the bytes that have arrived so far.
 enum Parsed {
     Request(Request),
-    /// A complete request with another method than GET or HEAD.
+    /// A request with a method that is not served.
     OtherMethod,
-    /// The headers are not complete yet.
+    /// The body is longer than `LARGEST_BODY`.
+    TooLarge,
+    /// The request is not complete yet.
     Partial,
     Nonsense,
 }
 
-/// Parses the request line and the headers. A body is never read.
-fn parse(head: &[u8]) -> Parsed {
+/// Parses a request. The result is `Partial` only while the bytes are within the limits for headers and body.
+fn parse(bytes: &[u8], peer: IpAddr) -> Parsed {
     let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
     let mut request = httparse::Request::new(&mut headers);
-    match request.parse(head) {
-        Ok(httparse::Status::Complete(_)) => {}
-        Ok(httparse::Status::Partial) => return Parsed::Partial,
-        Err(_) => return Parsed::Nonsense,
-    }
-    let (Some(method), Some(target)) = (request.method, request.path) else {
-        return Parsed::Nonsense;
+    let rest = match request.parse(bytes) {
+        Ok(httparse::Status::Complete(length)) => bytes.get(length..).unwrap_or_default(),
+        Ok(httparse::Status::Partial) if bytes.len() < LARGEST_HEAD => return Parsed::Partial,
+        Ok(httparse::Status::Partial) | Err(_) => return Parsed::Nonsense,
     };
-    if !["GET", "HEAD"].contains(&method) {
-        return Parsed::OtherMethod;
-    }
-    let host = request
-        .headers
-        .iter()
-        .find(|header| header.name.eq_ignore_ascii_case("host"));
-    let host_name = host.and_then(|host| host_name(&String::from_utf8_lossy(host.value)));
+    let method = match request.method {
+        Some("GET") => Method::Get,
+        Some("HEAD") => Method::Head,
+        Some("POST") => Method::Post,
+        _ => return Parsed::OtherMethod,
+    };
+    let headers = Headers(request.headers);
+    let body = match headers.get("content-length").map_or(Ok(0), |length| length.parse()) {
+        Ok(length) if length > LARGEST_BODY => return Parsed::TooLarge,
+        Ok(length) => rest.get(..length),
+        Err(_) => return Parsed::Nonsense,
+    };
+    let Some(body) = body else { return Parsed::Partial };
+    let target = request.path.unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let authorization = headers.get("authorization");
     Parsed::Request(Request {
+        method,
         path: decode_leniently(path),
         query: pairs
             .map(|(name, value)| (decode_leniently(name), decode_leniently(value)))
             .collect(),
-        is_head: method == "HEAD",
-        host_name,
+        body: body.to_vec(),
+        peer,
+        token: authorization.and_then(|text| Some(text.strip_prefix("Bearer ")?.to_owned())),
+        is_cross_site: headers.is_cross_site(method),
+        is_forwarded: FORWARDING.iter().any(|name| headers.get(name).is_some()),
+        host_name: headers.get("host").and_then(|host| host_name(&host)),
     })
+}
+
+/// Headers that proxies add.
+const FORWARDING: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+
+struct Headers<'a>(&'a [httparse::Header<'a>]);
+
+impl Headers<'_> {
+    fn get(&self, name: &str) -> Option<Cow<'_, str>> {
+        let found = self.0.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+        Some(String::from_utf8_lossy(found.value))
+    }
+
+    /// Protects against cross-site request forgery, in two independent ways. Browsers say where a request comes from.
+    /// And they send JSON to another site only if it agrees in a preflight request, which this server refuses.
+    fn is_cross_site(&self, method: Method) -> bool {
+        let is_foreign = match (self.get("sec-fetch-site"), self.get("origin")) {
+            // `none` means that the user has typed the address.
+            (Some(site), _) => !["same-origin", "none"].contains(&&*site),
+            (None, Some(origin)) => {
+                let (_, from) = origin.split_once("://").unwrap_or_default();
+                !self.get("host").is_some_and(|host| host.eq_ignore_ascii_case(from))
+            }
+            (None, None) => false,
+        };
+        let kind = self.get("content-type").unwrap_or_default();
+        let is_json = kind.split(';').next() == Some("application/json");
+        is_foreign || (method == Method::Post && !is_json)
+    }
 }
 
 /// The name in a `Host` header, or `None` for an IP address or `localhost`. Those cannot be used for DNS rebinding.
@@ -282,8 +355,10 @@ fn host_name(host: &str) -> Option<String> {
 mod tests {
     use super::*;
 
+    const PEER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
     fn request(head: &str) -> Option<Request> {
-        match parse(head.as_bytes()) {
+        match parse(head.as_bytes(), PEER) {
             Parsed::Request(request) => Some(request),
             _ => None,
         }
@@ -323,7 +398,13 @@ mod tests {
 
     #[test]
     fn incomplete_and_unsupported_http_requests_are_detected() {
-        assert!(matches!(parse(b"POST / HTTP/1.1\r\n\r\n"), Parsed::OtherMethod));
+        let parse = |bytes: &[u8]| parse(bytes, PEER);
+        assert!(matches!(parse(b"PUT / HTTP/1.1\r\n\r\n"), Parsed::OtherMethod));
+        let post = |length: &str| parse(format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{{}}").as_bytes());
+        assert!(matches!(post("2"), Parsed::Request(request) if request.body == b"{}"));
+        assert!(matches!(post("3"), Parsed::Partial));
+        assert!(matches!(post("-1"), Parsed::Nonsense));
+        assert!(matches!(post("99999999999"), Parsed::TooLarge));
         assert!(matches!(parse(b"GET / HTTP/1.1\r\n"), Parsed::Partial));
         assert!(matches!(parse(b"\0\0\0\x07\0\x12"), Parsed::Nonsense));
     }

@@ -3,33 +3,30 @@
 //!
 //! Begin with `answer`, which maps paths to responses. `http` is the server.
 //!
-//! - The metrics are collected for each request, from the state of this node: `broker`, `controller`, `groups`,
-//!   `quotas`, `requests`, `topics` and `process` write them through `exposition`.
-//! - The page (`page`) shows the whole cluster. `cluster` and `messages` get its data as an ordinary Kafka client, so
-//!   it shows only what ACLs allow an anonymous client to see.
+//! - The metrics are collected for each request, from the state of this node, so they need no login: `broker`,
+//!   `controller`, `groups`, `process`, `quotas`, `requests` and `topics` write them through `exposition`.
+//! - The page (`page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
+//!   password, so it shows only what ACLs allow that user to see.
 
 mod broker;
-mod cluster;
 mod controller;
 mod exposition;
 mod groups;
 mod http;
-mod messages;
 mod page;
 mod process;
 mod quotas;
 mod requests;
 mod topics;
 
+pub use page::{Page, Writes};
+
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
 use crate::services::Services;
-use ottla_base::config::voters::Address;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::{Instant, TcpListener};
-use ottla_remote::client::Client;
-use ottla_remote::client::settings::ClientSettings;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -42,8 +39,7 @@ pub type Connections = Box<dyn Fn() -> Vec<(Arc<str>, usize)> + Send + Sync>;
 pub struct Watched {
     services: Arc<Services>,
     connections: Connections,
-    /// The address at which this machine can reach this node. The advertised address may work only from outside.
-    own: Address,
+    page: Page,
     /// Whether clients are served: false while this node starts, and once it stops.
     pub is_open: AtomicBool,
     /// CPU time of the threads at the last request.
@@ -54,35 +50,15 @@ pub struct Watched {
 
 impl Watched {
     /// The node counts as not open until `is_open` is set, so `/health` fails while it starts.
-    pub fn new(services: Arc<Services>, connections: Connections, own: Address) -> Watched {
+    pub fn new(services: Arc<Services>, connections: Connections, page: Page) -> Watched {
         Watched {
             services,
             connections,
-            own,
+            page,
             is_open: AtomicBool::new(false),
             worked: Mutex::new((Instant::now(), Duration::ZERO)),
             window: Mutex::default(),
         }
-    }
-
-    /// Creates a client for the cluster of this node.
-    fn client(&self, patience: Duration) -> Client {
-        let config = self.services.metadata.config();
-        let settings = ClientSettings {
-            bootstrap: vec![self.own.clone()],
-            controllers: false,
-            home: Some(self.own.clone()),
-            // Viewers of the page are not authenticated, so its requests must not use this node's certificate.
-            security: config.way_to_brokers().security().nameless(),
-            login: None,
-            client_id: "ottla-page".to_owned(),
-            patience,
-            request_patience: patience,
-            connect_patience: patience,
-        };
-        let mut client = Client::new(settings);
-        client.know(self.services.metadata.node_id, self.own.clone());
-        client
     }
 
     /// The share of time since the last call in which threads had nothing to do.
@@ -118,15 +94,9 @@ impl Site for Arc<Watched> {
 
 async fn answer(watched: Arc<Watched>, request: Request) -> Response {
     match request.path.as_str() {
-        "/" => page::page(),
         METRICS => metrics(watched).await,
         HEALTH => health(&watched),
-        _ => {
-            // Decompressing records may take long, and must not delay Kafka clients.
-            let found = system::aside(async move { page::data(&watched, &request).await }).await;
-            let nothing = || Response::text(404, "there are /, /metrics and /health\n");
-            found.flatten().unwrap_or_else(nothing)
-        }
+        _ => page::answer(watched, request).await,
     }
 }
 

@@ -1,0 +1,250 @@
+//! Decides who looks at the page, and through which listener the page reaches the brokers for that viewer.
+//!
+//! The rule is that a browser gets no more than a Kafka client with the same password would get. So the page uses
+//! neither the certificate nor the login of the node, nor ACLs for the node's address. By default it does not use an
+//! open listener either if another one makes clients authenticate: the open one is usually meant only for the brokers.
+
+use crate::monitoring::Watched;
+use crate::monitoring::http::{Request, Response};
+use crate::monitoring::page::cluster::Cluster;
+use crate::monitoring::page::sessions::Credentials;
+use crate::monitoring::page::{Answer, Form, cluster};
+use crate::session::users;
+use ottla_base::config::BrokerConfig;
+use ottla_base::config::listener::Endpoint;
+use ottla_base::config::voters::Address;
+use ottla_base::error_code::ErrorCode;
+use ottla_base::json::Json;
+use ottla_base::protocol::principal::Principal;
+use ottla_decisions::auth::authorizer::Asker;
+use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_decisions::auth::sasl::Mechanism;
+use ottla_remote::client::Client;
+use ottla_remote::client::settings::{ClientSettings, Login};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::info;
+
+/// Time limit for connecting and for each step of a login. The listener may delay a login by a second.
+const CONNECTING: Duration = Duration::from_secs(3);
+
+/// The kind of authentication that a listener requires.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Proof {
+    Nothing,
+    /// SASL with PLAIN or SCRAM.
+    Password,
+    /// A certificate, an OAuth token or a Kerberos ticket. The page cannot ask for those.
+    Other,
+}
+
+impl Proof {
+    fn of(config: &BrokerConfig, endpoint: &Endpoint) -> Proof {
+        let takes_password = |mechanism: &Mechanism| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_));
+        let secured = config.secured(&endpoint.listener);
+        if secured.is_some_and(|secured| secured.requires_certificate()) {
+            Proof::Other
+        } else if !endpoint.protocol.uses_sasl() {
+            Proof::Nothing
+        } else if users::mechanisms(config, &endpoint.listener).iter().any(takes_password) {
+            Proof::Password
+        } else {
+            Proof::Other
+        }
+    }
+}
+
+/// The name of the listener for the page, and what it demands. `None` if no listener is suitable.
+fn choose_listener(config: &BrokerConfig) -> Option<(&str, Proof)> {
+    let all = config.broker_listeners();
+    let all: Vec<_> = all
+        .map(|endpoint| (endpoint.listener.as_str(), Proof::of(config, endpoint)))
+        .collect();
+    let is_inter_broker = |name: &str| name == config.inter_broker_listener;
+    let mut all_listeners = all.iter().copied();
+    let chosen = if let Some(wanted) = config.http_client_listener() {
+        all_listeners.find(|(name, _)| name.eq_ignore_ascii_case(wanted))
+    } else if all.iter().all(|(_, proof)| *proof == Proof::Nothing) {
+        all_listeners.find(|(name, _)| is_inter_broker(name))
+    } else {
+        // Each listener has its own PLAIN users, and those of the inter-broker listener are rarely people.
+        let with_password = all_listeners.filter(|(_, proof)| *proof == Proof::Password);
+        with_password.min_by_key(|(name, _)| is_inter_broker(name))
+    };
+    chosen.filter(|(_, proof)| *proof != Proof::Other)
+}
+
+/// The person in front of the browser.
+pub struct Viewer {
+    /// `None` if the listener needs no login.
+    credentials: Option<Arc<Credentials>>,
+    /// The viewer's principal, with the address of the browser.
+    asker: Asker,
+}
+
+impl Viewer {
+    fn new(credentials: Option<Arc<Credentials>>, host: IpAddr) -> Viewer {
+        let mut principal = Principal::anonymous();
+        if let Some(credentials) = &credentials {
+            principal.name = credentials.user.as_str().into();
+        }
+        let principal = principal.to_string();
+        Viewer {
+            credentials,
+            asker: Asker { principal, host },
+        }
+    }
+
+    pub fn user(&self) -> Option<&str> {
+        self.credentials.as_ref().map(|credentials| credentials.user.as_str())
+    }
+}
+
+/// The listener through which the page reaches the brokers.
+pub struct Entry<'a> {
+    watched: &'a Watched,
+    config: Arc<BrokerConfig>,
+    listener: &'a str,
+    /// The address of that listener on this broker.
+    own: &'a Address,
+    needs_login: bool,
+}
+
+impl<'a> Entry<'a> {
+    /// Chooses by the current configuration. The error tells the viewer why this node has no page.
+    pub fn choose(watched: &'a Watched) -> Result<Entry<'a>, Response> {
+        let config = watched.services.metadata.config();
+        let refuse = |reason| Response::text(403, reason);
+        if !config.roles.broker {
+            return Err(refuse("This node is only a controller. Open the page of a broker."));
+        }
+        let (listener, proof) = choose_listener(&config).ok_or_else(|| {
+            refuse(
+                "Clients of this cluster need a certificate, a token or a ticket, but this page can only ask for a \
+                 password. Add a listener with SCRAM or PLAIN, or name one in ottla.http.client.listener.name.",
+            )
+        })?;
+        let known = watched.page.own.get_key_value(listener);
+        let (listener, own) = known.ok_or_else(|| refuse("The listeners have changed. Restart this broker."))?;
+        Ok(Entry {
+            watched,
+            config,
+            listener,
+            own,
+            needs_login: proof == Proof::Password,
+        })
+    }
+
+    /// The viewer who has sent this request. The status 401 makes the page show its login form.
+    pub fn viewer(&self, request: &Request) -> Result<Viewer, Response> {
+        let credentials = if self.needs_login {
+            let (sessions, now) = (
+                &self.watched.page.sessions,
+                self.watched.services.process.clock.uptime(),
+            );
+            let found = request.token.as_ref().and_then(|token| sessions.find(token, now));
+            Some(found.ok_or_else(|| Response::text(401, "Log in first."))?)
+        } else {
+            None
+        };
+        let viewer = Viewer::new(credentials, request.peer);
+        self.check_acls(&viewer)?;
+        Ok(viewer)
+    }
+
+    /// Refuses a viewer who would get rights only because the page connects from this node.
+    fn check_acls(&self, viewer: &Viewer) -> Result<(), Response> {
+        let Some(authorizer) = &self.watched.services.security.authorizer else {
+            return Ok(());
+        };
+        let principal = &viewer.asker.principal;
+        let reason = if viewer.credentials.is_none() && authorizer.super_users.contains(principal) {
+            "Anonymous users are super users of this cluster. This page would show everything to everyone, so it is \
+             disabled."
+                .to_owned()
+        } else if authorizer.may_gain_elsewhere(self.watched.services.metadata.image().acls(), &viewer.asker) {
+            format!(
+                "{principal} has ACLs for single hosts. The brokers would apply those for the address of this node \
+                 instead of yours, so this page is disabled for that user."
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Response::text(403, reason))
+    }
+
+    /// Checks a user and a password by logging in to this broker, and returns the token of a new session.
+    pub async fn log_in(&self, request: &Request) -> Answer {
+        if !self.needs_login {
+            return Err(Response::text(400, "This cluster needs no login."));
+        }
+        let (form, sessions) = (Form::of(request)?, &self.watched.page.sessions);
+        let credentials = Arc::new(Credentials {
+            user: form.required("user")?.to_owned(),
+            password: form.required("password")?.to_owned(),
+        });
+        let busy = |_| Response::text(429, "Too many logins at once. Try again.");
+        let _permit = sessions.logins.try_acquire().map_err(busy)?;
+        let viewer = Viewer::new(Some(credentials.clone()), request.peer);
+        match self.connect(&viewer, cluster::READING).client.brokers("login").await {
+            Ok(_) => {}
+            // The broker's text names the mechanism, which would reveal whether the user exists.
+            Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
+                info!(peer = %request.peer, "a login on the web page has failed");
+                return Err(Response::text(401, "The user or the password is wrong."));
+            }
+            Err(failure) => return Err(failure.into()),
+        }
+        self.check_acls(&viewer)?;
+        let token = sessions.begin(credentials, self.watched.services.process.clock.uptime());
+        let token = token.map_err(|error| Response::text(500, error.to_string()))?;
+        Ok(Json::of([("token", Json::text(token))]))
+    }
+
+    /// Creates a client with the viewer's credentials. It connects with its first request.
+    pub fn connect(&self, viewer: &Viewer, patience: Duration) -> Cluster {
+        let services = &self.watched.services;
+        let mut client = Client::new(ClientSettings {
+            bootstrap: vec![self.own.clone()],
+            controllers: false,
+            home: Some(self.own.clone()),
+            security: self.config.way(self.listener).security().nameless(),
+            login: viewer.credentials.as_deref().map(|credentials| self.login(credentials)),
+            client_id: "ottla-page".to_owned(),
+            patience,
+            request_patience: patience,
+            connect_patience: CONNECTING,
+        });
+        client.know(services.metadata.node_id, self.own.clone());
+        let may_describe = services.security.authorizer.as_ref().is_none_or(|authorizer| {
+            let image = services.metadata.image();
+            let rule = authorizer.judge(image.acls(), &viewer.asker, Operation::Describe, Resource::Cluster);
+            rule.allows()
+        });
+        Cluster::new(client, may_describe)
+    }
+
+    /// Chooses the SASL mechanism: SCRAM if the user has such credentials, else PLAIN. Trying one after the other would
+    /// look like password guessing.
+    fn login(&self, credentials: &Credentials) -> Login {
+        let (user, password) = (credentials.user.clone(), credentials.password.clone());
+        let image = self.watched.services.metadata.image();
+        let offered = users::mechanisms(&self.config, self.listener).into_iter();
+        let best = offered.min_by_key(|mechanism| match mechanism {
+            Mechanism::Scram(hash) if image.scram(&user, *hash as i8).is_some() => 0,
+            Mechanism::Plain => 1,
+            Mechanism::Scram(_) => 2,
+            _ => 3,
+        });
+        match best {
+            Some(Mechanism::Scram(hash)) => Login::Scram {
+                hash,
+                user,
+                password,
+                is_token: false,
+            },
+            _ => Login::Plain { user, password },
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The brokers with their disks, the controllers, and the leader of each partition.
+
+use crate::monitoring::Watched;
+use crate::monitoring::page::cluster::{Cluster, name_of};
+use crate::monitoring::page::{Answer, optional};
+use ottla_base::json::Json;
+use ottla_base::types::NodeId;
+use ottla_schema::describe_log_dirs_response::DescribeLogDirsResult;
+use ottla_schema::metadata_response::MetadataResponseTopic;
+use std::collections::BTreeSet;
+
+/// All brokers, also fenced ones. The page counts their leaders and replicas in `topics`.
+pub async fn list(watched: &Watched, cluster: &mut Cluster) -> Answer {
+    let brokers = cluster.client.cluster(true).await?.brokers;
+    let serving = brokers.iter().filter(|broker| !broker.is_fenced);
+    let dirs = cluster.log_dirs(serving.map(|broker| broker.broker_id).collect()).await;
+    let topics = cluster.topics().await?;
+    let brokers = brokers.iter().map(|broker| {
+        let disks = dirs.get(&broker.broker_id).into_iter().flatten();
+        Json::of([
+            ("id", Json::number(broker.broker_id)),
+            ("address", Json::text(format!("{}:{}", broker.host, broker.port))),
+            ("rack", broker.rack.as_deref().map_or(Json::Null, Json::text)),
+            ("fenced", Json::Bool(broker.is_fenced)),
+            ("disks", Json::List(disks.map(disk).collect())),
+        ])
+    });
+    let quorum = if cluster.may_describe {
+        quorum(watched)
+    } else {
+        Json::Null
+    };
+    Ok(Json::of([
+        ("brokers", Json::List(brokers.collect())),
+        ("quorum", quorum),
+        ("topics", Json::List(topics.iter().map(placement).collect())),
+    ]))
+}
+
+fn disk(dir: &DescribeLogDirsResult) -> Json {
+    let replicas = dir.topics.iter().flat_map(|topic| &topic.partitions);
+    let size = replicas.fold(0_i64, |size, replica| size.saturating_add(replica.partition_size));
+    let known = |bytes: i64| optional((bytes >= 0).then_some(bytes));
+    Json::of([
+        ("path", Json::text(dir.log_dir.as_str())),
+        ("online", Json::Bool(dir.error_code == 0)),
+        ("size", Json::number(size)),
+        ("total", known(dir.total_bytes)),
+        ("free", known(dir.usable_bytes)),
+    ])
+}
+
+/// The controllers, as this node knows them. DescribeQuorum needs the same permission, but would wait in vain just
+/// when there is no active controller.
+fn quorum(watched: &Watched) -> Json {
+    let leader = watched.services.controller.quorum.status().leader;
+    let image = watched.services.metadata.image();
+    let registered = image.controllers().map(|controller| controller.id);
+    let controllers: BTreeSet<NodeId> = registered.chain(leader).collect();
+    Json::of([
+        ("active", optional(leader.map(i64::from))),
+        (
+            "controllers",
+            Json::List(controllers.iter().map(Json::number).collect()),
+        ),
+    ])
+}
+
+/// The leader, the replicas and the in-sync replicas of each partition.
+fn placement(topic: &MetadataResponseTopic) -> Json {
+    let ids = |ids: &[NodeId]| Json::List(ids.iter().map(Json::number).collect());
+    let partitions = topic.partitions.iter().map(|partition| {
+        Json::of([
+            ("index", Json::number(partition.partition_index)),
+            ("leader", Json::number(partition.leader_id)),
+            ("replicas", ids(&partition.replica_nodes)),
+            ("isr", ids(&partition.isr_nodes)),
+        ])
+    });
+    Json::of([
+        ("name", Json::text(name_of(topic))),
+        ("internal", Json::Bool(topic.is_internal)),
+        ("partitions", Json::List(partitions.collect())),
+    ])
+}

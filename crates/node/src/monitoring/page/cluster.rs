@@ -1,0 +1,152 @@
+//! The Kafka client of one request of the page.
+//!
+//! People open the page when something is wrong. So a broker that does not answer is asked only once, and the page
+//! shows the data of the others, with a warning.
+
+use ottla_base::json::Json;
+use ottla_base::types::{NodeId, Offset};
+use ottla_remote::client::Client;
+use ottla_remote::client::failure::Failure;
+use ottla_remote::client::partitions::{TopicPartition, list_offsets};
+use ottla_schema::Message;
+use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_schema::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
+use ottla_schema::list_offsets_request::ListOffsetsRequest;
+use ottla_schema::list_offsets_response::ListOffsetsResponse;
+use ottla_schema::metadata_response::MetadataResponseTopic;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Time limit for a broker's response. It is short, so that a few hanging brokers fit into one HTTP request.
+pub const READING: Duration = Duration::from_secs(2);
+/// The same for changes, which wait for the controller or for followers.
+pub const WRITING: Duration = Duration::from_secs(7);
+
+/// Partitions that have a leader, with its id.
+pub type Leaders = BTreeMap<TopicPartition, NodeId>;
+pub type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// The cluster, as one viewer sees it.
+pub struct Cluster {
+    pub client: Client,
+    /// Whether the viewer has Describe on the cluster, which disks and controllers need.
+    pub may_describe: bool,
+    /// Brokers that have failed to answer.
+    silent: BTreeSet<NodeId>,
+    /// Whether a leader has returned an error instead of an offset.
+    lacks_offsets: bool,
+}
+
+impl Cluster {
+    pub fn new(client: Client, may_describe: bool) -> Cluster {
+        Cluster {
+            client,
+            may_describe,
+            silent: BTreeSet::new(),
+            lacks_offsets: false,
+        }
+    }
+
+    /// Sends a request in a version up to `last`. Returns `None` if the broker does not answer.
+    pub async fn ask<Q: Message, A: Message>(&mut self, broker: NodeId, last: i16, request: &Q) -> Option<A> {
+        if self.silent.contains(&broker) {
+            return None;
+        }
+        let answer = self.client.ask_leader(last, "page", broker, request).await.ok();
+        if answer.is_none() {
+            self.silent.insert(broker);
+        }
+        answer
+    }
+
+    /// Notes that the answer of this broker cannot be used.
+    pub fn note_silent(&mut self, broker: NodeId) {
+        self.silent.insert(broker);
+    }
+
+    /// Whether a result so far was incomplete.
+    pub fn had_errors(&self) -> bool {
+        self.lacks_offsets || !self.silent.is_empty()
+    }
+
+    /// Adds the field `silent` to an object, with the ids of the brokers whose data is missing.
+    pub fn with_silent_brokers(&self, mut data: Json) -> Json {
+        if let Json::Object(fields) = &mut data {
+            let ids = self.silent.iter().map(Json::number);
+            fields.push(("silent".to_owned(), Json::List(ids.collect())));
+        }
+        data
+    }
+
+    /// All topics that the viewer may describe.
+    pub async fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, Failure> {
+        Ok(self.client.topics("metadata", None).await?.topics)
+    }
+
+    /// One topic, with its partitions in order.
+    pub async fn topic(&mut self, name: &str) -> Result<MetadataResponseTopic, Failure> {
+        let known = self.client.topics("metadata", Some(&BTreeSet::from([name]))).await?;
+        let mut topic = known.topics.into_iter().next().unwrap_or_default();
+        Failure::check(topic.error_code, None)?;
+        topic.partitions.sort_by_key(|partition| partition.partition_index);
+        Ok(topic)
+    }
+
+    /// The first offset at a timestamp, or at `EARLIEST` or `LATEST`. Partitions without such an offset, or with an
+    /// error, are left out.
+    pub async fn offsets(&mut self, leaders: &Leaders, time: i64) -> Offsets {
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        for (partition, leader) in leaders {
+            by_leader.entry(*leader).or_default().push((partition, time));
+        }
+        let mut offsets = Offsets::new();
+        for (leader, partitions) in by_leader {
+            let request = list_offsets(partitions);
+            let answer: Option<ListOffsetsResponse> =
+                self.ask(leader, ListOffsetsRequest::LAST_VERSION, &request).await;
+            for topic in answer.into_iter().flat_map(|answer| answer.topics) {
+                for found in topic.partitions {
+                    self.lacks_offsets |= found.error_code != 0;
+                    if found.error_code == 0 && found.offset >= 0 {
+                        offsets.insert(
+                            TopicPartition::new(topic.name.as_str(), found.partition_index),
+                            found.offset,
+                        );
+                    }
+                }
+            }
+        }
+        offsets
+    }
+
+    /// The log dirs of each broker. Empty if the viewer may not see them.
+    pub async fn log_dirs(&mut self, brokers: BTreeSet<NodeId>) -> BTreeMap<NodeId, Vec<DescribeLogDirsResult>> {
+        let mut dirs = BTreeMap::new();
+        if !self.may_describe {
+            return dirs;
+        }
+        let request = DescribeLogDirsRequest { topics: None };
+        for broker in brokers {
+            let answer: Option<DescribeLogDirsResponse> =
+                self.ask(broker, DescribeLogDirsRequest::LAST_VERSION, &request).await;
+            dirs.extend(answer.map(|answer| (broker, answer.results)));
+        }
+        dirs
+    }
+}
+
+pub fn name_of(topic: &MetadataResponseTopic) -> &str {
+    topic.name.as_deref().unwrap_or_default()
+}
+
+/// The partitions of these topics that have a leader.
+pub fn leaders_of(topics: &[MetadataResponseTopic]) -> Leaders {
+    let mut leaders = Leaders::new();
+    for topic in topics {
+        for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
+            let key = TopicPartition::new(name_of(topic), partition.partition_index);
+            leaders.insert(key, partition.leader_id);
+        }
+    }
+    leaders
+}

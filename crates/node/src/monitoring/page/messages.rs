@@ -1,0 +1,322 @@
+//! Messages of a topic, a page at a time.
+//!
+//! Each partition has a range of offsets. A page is read from the start of these ranges, or from their end, and the
+//! partitions are merged by timestamp. The response says which offsets it covers, so that the next request can continue
+//! there: with older messages, with newer ones, or as a live tail.
+//!
+//! Transaction markers are left out, but records of aborted transactions are shown.
+
+use crate::monitoring::http::Request;
+use crate::monitoring::page::Answer;
+use crate::monitoring::page::cluster::{Cluster, leaders_of};
+use bytes::Bytes;
+use ottla_base::error_code::ErrorCode;
+use ottla_base::json::Json;
+use ottla_base::record::{Record, batches};
+use ottla_base::types::{NodeId, Offset, PartitionId, Timestamp};
+use ottla_remote::client::failure::Failure;
+use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_schema::fetch_response::FetchResponse;
+use ottla_schema::writer::Records;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// Last version of Fetch that uses topic names instead of ids.
+const WITH_NAMES: i16 = 12;
+/// Maximum number of messages on the page. More would be too many to read.
+const MOST: usize = 500;
+/// Maximum length of a key or value on the page, in bytes.
+const LONGEST: usize = 16 << 10;
+/// Maximum length of the name or value of a header, in bytes.
+const LONGEST_IN_HEADER: usize = 1 << 10;
+/// Maximum number of headers on the page. A record may have millions.
+const MOST_HEADERS: usize = 32;
+/// Maximum decompressed size of a batch.
+const LARGEST_BATCH: usize = 16 << 20;
+/// Maximum number of bytes that one request reads from a partition.
+const PIECE: i32 = 256 << 10;
+/// Maximum number of requests for one partition.
+const ROUNDS: usize = 16;
+
+/// The messages that the viewer wants, from the query string.
+struct Query<'a> {
+    topic: &'a str,
+    partition: Option<PartitionId>,
+    count: usize,
+    /// Whether to read from the end of the ranges, newest first. This is the default; `order=oldest` is the opposite.
+    newest_first: bool,
+    /// The ranges start at this `offset`, or at this `time`.
+    offset: Option<Offset>,
+    time: Option<Timestamp>,
+    /// Starts and ends of the ranges of single partitions, written `PARTITION:OFFSET,PARTITION:OFFSET`.
+    starts: BTreeMap<PartitionId, Offset>,
+    ends: BTreeMap<PartitionId, Offset>,
+}
+
+impl Query<'_> {
+    fn of(request: &Request) -> Query<'_> {
+        let number = |name: &str| request.value(name).and_then(|text| text.parse::<i64>().ok());
+        let positions = |name: &str| {
+            let pairs = request.value(name).unwrap_or_default().split(',');
+            let pairs = pairs.filter_map(|pair| pair.split_once(':'));
+            let pairs = pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)));
+            pairs.collect()
+        };
+        Query {
+            topic: request.value("topic").unwrap_or_default(),
+            partition: number("partition").and_then(|partition| partition.try_into().ok()),
+            count: number("count").map_or(50, |count| count.clamp(1, MOST as i64) as usize),
+            newest_first: request.value("order") != Some("oldest"),
+            offset: number("offset"),
+            time: number("time").map(|time| time.max(0)),
+            starts: positions("starts"),
+            ends: positions("ends"),
+        }
+    }
+}
+
+/// A message as JSON, with what is needed to merge it with others.
+struct Shown {
+    timestamp: Timestamp,
+    partition: PartitionId,
+    offset: Offset,
+    json: Json,
+}
+
+/// One page of messages. `covered` has the offsets of each partition that need not be read again, and `more` says
+/// whether the ranges go on after this page.
+pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
+    let query = Query::of(request);
+    let ranges = ranges(cluster, &query).await?;
+    let (mut page, mut covered) = (Vec::new(), BTreeMap::new());
+    for (partition, leader, range) in &ranges {
+        let mut source = Source {
+            cluster,
+            partition,
+            leader: *leader,
+        };
+        let (messages, read) = if query.newest_first {
+            source.last(range.clone(), query.count).await?
+        } else {
+            source.first(range.clone(), query.count).await?
+        };
+        covered.insert(partition.index, read);
+        page = merge(page, messages, query.newest_first);
+        // Messages that do not fit are left for the next page.
+        for left in page.drain(query.count.min(page.len())..) {
+            match covered.get_mut(&left.partition) {
+                Some(read) if query.newest_first => read.start = read.start.max(left.offset.saturating_add(1)),
+                Some(read) => read.end = read.end.min(left.offset),
+                None => {}
+            }
+        }
+    }
+    let more = ranges
+        .iter()
+        .any(|(partition, _, range)| covered.get(&partition.index) != Some(range));
+    let covered = covered.into_iter().map(|(partition, read)| {
+        let bounds = vec![Json::number(read.start), Json::number(read.end)];
+        (partition.to_string(), Json::List(bounds))
+    });
+    Ok(Json::of([
+        (
+            "messages",
+            Json::List(page.into_iter().map(|message| message.json).collect()),
+        ),
+        ("covered", Json::Object(covered.collect())),
+        ("more", Json::Bool(more)),
+    ]))
+}
+
+/// The leader and the wanted offsets of each partition. Partitions that are not available are left out.
+async fn ranges(
+    cluster: &mut Cluster,
+    query: &Query<'_>,
+) -> Result<Vec<(TopicPartition, NodeId, Range<Offset>)>, Failure> {
+    let mut leaders = leaders_of(&[cluster.topic(query.topic).await?]);
+    leaders.retain(|partition, _| query.partition.is_none_or(|index| index == partition.index));
+    let (log_starts, log_ends) = (
+        cluster.offsets(&leaders, EARLIEST).await,
+        cluster.offsets(&leaders, LATEST).await,
+    );
+    let at_time = match query.time {
+        Some(time) => Some(cluster.offsets(&leaders, time).await),
+        None => None,
+    };
+    let ranges = leaders.into_iter().filter_map(|(partition, leader)| {
+        let (log_start, log_end) = (*log_starts.get(&partition)?, *log_ends.get(&partition)?);
+        let by_time = at_time
+            .as_ref()
+            .map(|found| found.get(&partition).copied().unwrap_or(log_end));
+        let start = query.starts.get(&partition.index).copied().or(by_time).or(query.offset);
+        let start = start.unwrap_or(log_start).max(log_start).min(log_end);
+        let end = query
+            .ends
+            .get(&partition.index)
+            .map_or(log_end, |end| log_end.min(*end));
+        Some((partition, leader, start..end.max(start)))
+    });
+    Ok(ranges.collect())
+}
+
+/// Merges two lists by timestamp. Each list keeps its own order even where its timestamps do not, so a page never has
+/// a gap within a partition.
+fn merge(one: Vec<Shown>, other: Vec<Shown>, newest_first: bool) -> Vec<Shown> {
+    let (mut merged, mut other) = (Vec::new(), other.into_iter().peekable());
+    for message in one {
+        let comes_before = |candidate: &Shown| {
+            if newest_first {
+                candidate.timestamp > message.timestamp
+            } else {
+                candidate.timestamp < message.timestamp
+            }
+        };
+        while let Some(earlier) = other.next_if(comes_before) {
+            merged.push(earlier);
+        }
+        merged.push(message);
+    }
+    merged.extend(other);
+    merged
+}
+
+/// A partition at its leader. Its methods return messages, and the offsets that were searched for them.
+struct Source<'a> {
+    cluster: &'a mut Cluster,
+    partition: &'a TopicPartition,
+    leader: NodeId,
+}
+
+impl Source<'_> {
+    /// Up to `count` messages from the end of the range, newest first.
+    async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+        let mut length = count as Offset;
+        while length > 0 {
+            let start = range.end.saturating_sub(length).max(range.start);
+            let (mut messages, read) = self.first(start..range.end, count).await?;
+            if read.end == range.end {
+                messages.reverse();
+                return Ok((messages, read));
+            }
+            // The messages are so large that the newest ones were not reached. Try again with fewer.
+            length = (read.end - read.start).min(length / 2);
+        }
+        Ok((Vec::new(), range.end..range.end))
+    }
+
+    /// Up to `count` messages from the start of the range. There are fewer if `ROUNDS` requests do not suffice.
+    async fn first(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+        let (mut next, mut messages) = (range.start, Vec::new());
+        for _ in 0..ROUNDS {
+            if next >= range.end || messages.len() >= count {
+                break;
+            }
+            let before = next;
+            for batch in batches(&self.fetch(next).await?) {
+                // Skip unreadable records, so that the page shows the others.
+                let _ = batch.for_each_record(LARGEST_BATCH, |record| {
+                    if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
+                        messages.push(Shown {
+                            timestamp: record.timestamp,
+                            partition: self.partition.index,
+                            offset: record.offset,
+                            json: shown(self.partition.index, &record),
+                        });
+                    }
+                    record.offset < range.end && messages.len() < count
+                });
+                if let Some(last) = messages.last().filter(|_| messages.len() >= count) {
+                    next = last.offset + 1;
+                    break;
+                }
+                next = next.max(batch.header.next_offset()).min(range.end);
+            }
+            if next == before {
+                break;
+            }
+        }
+        Ok((messages, range.start..next))
+    }
+
+    /// The batches from this offset on. Empty if the leader does not answer, or has just changed.
+    async fn fetch(&mut self, from: Offset) -> Result<Bytes, Failure> {
+        let request = fetch(&self.partition.topic, self.partition.index, from);
+        let answer: Option<FetchResponse> = self.cluster.ask(self.leader, WITH_NAMES, &request).await;
+        let topics = answer.into_iter().flat_map(|answer| answer.responses);
+        let Some(found) = topics.flat_map(|topic| topic.partitions).next() else {
+            return Ok(Bytes::new());
+        };
+        if found.error_code != ErrorCode::NotLeaderOrFollower.code() {
+            Failure::check(found.error_code, None)?;
+        }
+        match found.records {
+            Some(Records::Bytes(records)) => Ok(records),
+            _ => Ok(Bytes::new()),
+        }
+    }
+}
+
+/// A request for one piece of a partition, which the leader answers without waiting.
+fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
+    FetchRequest {
+        max_wait_ms: 0,
+        min_bytes: 0,
+        max_bytes: PIECE,
+        topics: vec![FetchTopic {
+            topic: topic.into(),
+            partitions: vec![FetchPartition {
+                partition,
+                fetch_offset: from,
+                partition_max_bytes: PIECE,
+                ..FetchPartition::default()
+            }],
+            ..FetchTopic::default()
+        }],
+        ..FetchRequest::default()
+    }
+}
+
+/// One record as JSON. Long keys and values are cut off, and `size` has the full length of the value.
+fn shown(partition: i32, record: &Record<'_>) -> Json {
+    let header = |(name, value)| {
+        let part = |bytes| text(bytes, LONGEST_IN_HEADER);
+        Json::List(vec![part(Some(name)), part(value)])
+    };
+    let mut headers: Vec<Json> = record.headers().take(MOST_HEADERS + 1).map(header).collect();
+    if let Some(rest) = headers.get_mut(MOST_HEADERS) {
+        *rest = Json::List(vec![Json::text("\u{2026}"), Json::text("and more")]);
+    }
+    Json::of([
+        ("partition", Json::number(partition)),
+        ("offset", Json::number(record.offset)),
+        ("time", Json::number(record.timestamp)),
+        ("key", text(record.key, LONGEST)),
+        ("value", text(record.value, LONGEST)),
+        ("size", Json::number(record.value.map_or(0, <[u8]>::len))),
+        ("cut", Json::Bool(record.value.is_some_and(is_cut))),
+        ("headers", Json::List(headers)),
+    ])
+}
+
+/// Whether `text` shows only the beginning of this value.
+fn is_cut(value: &[u8]) -> bool {
+    value.len() > LONGEST || (value.len() > LONGEST / 8 && std::str::from_utf8(value).is_err())
+}
+
+/// Shows a key or value as text, or in hexadecimal if it is not UTF-8.
+fn text(bytes: Option<&[u8]>, longest: usize) -> Json {
+    let Some(bytes) = bytes else { return Json::Null };
+    let shown = bytes.get(..longest).unwrap_or(bytes);
+    match std::str::from_utf8(shown) {
+        Ok(text) => Json::text(text),
+        // The length limit has cut a character in half.
+        Err(error) if error.error_len().is_none() && shown.len() < bytes.len() => {
+            Json::text(String::from_utf8_lossy(shown).trim_end_matches('\u{fffd}'))
+        }
+        Err(_) => {
+            let digits = shown.iter().take(longest / 8).map(|byte| format!("{byte:02x}"));
+            Json::text(format!("0x{}", digits.collect::<String>()))
+        }
+    }
+}

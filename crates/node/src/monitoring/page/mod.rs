@@ -1,0 +1,223 @@
+//! The web page. `web/` has its HTML, style and scripts, and the modules here serve its data as JSON under `/api/`.
+//!
+//! Begin with `answer`. For each request, `access` decides who the viewer is and opens an ordinary Kafka client with
+//! that user's password, or without credentials. All data comes through this client (`cluster`), so the brokers apply
+//! their ACLs, and the page never has the rights of the node.
+//!
+//! `topics`, `messages`, `groups` and `brokers` read. `changes` has the three actions that write.
+
+mod access;
+mod brokers;
+mod changes;
+mod cluster;
+mod files;
+mod groups;
+mod messages;
+mod sessions;
+mod topics;
+
+use crate::monitoring::Watched;
+use crate::monitoring::http::{Method, Request, Response};
+use crate::monitoring::page::access::Entry;
+use crate::monitoring::page::sessions::Sessions;
+use ottla_base::config::voters::Address;
+use ottla_base::error_code::ErrorCode;
+use ottla_base::json::Json;
+use ottla_base::system;
+use ottla_remote::client::failure::Failure;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Data for the page, or the response that says why there is none.
+type Answer = Result<Json, Response>;
+
+/// The settings and the state of the page.
+pub struct Page {
+    /// The addresses at which this machine reaches this broker, by listener name. The advertised ones may work only
+    /// from outside.
+    own: BTreeMap<String, Address>,
+    writes: Writes,
+    sessions: Sessions,
+}
+
+/// Which browsers may create topics, produce messages and reset offsets. ACLs apply in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writes {
+    Off,
+    /// The default on a loopback address: all except those behind a proxy, which may be anywhere.
+    Direct,
+    On,
+}
+
+impl Page {
+    pub fn new(own: BTreeMap<String, Address>, writes: Writes) -> Page {
+        Page {
+            own,
+            writes,
+            sessions: Sessions::default(),
+        }
+    }
+
+    fn may_write(&self, request: &Request) -> bool {
+        match self.writes {
+            Writes::Off => false,
+            Writes::Direct => !request.is_forwarded,
+            Writes::On => true,
+        }
+    }
+}
+
+/// Serves all paths except `/metrics` and `/health`.
+pub async fn answer(watched: Arc<Watched>, request: Request) -> Response {
+    if !request.path.starts_with("/api/") {
+        return files::find(&request.path).unwrap_or_else(not_found);
+    }
+    if request.is_cross_site {
+        return Response::text(403, "Requests from other web sites are refused.");
+    }
+    // Decompressing records and checking passwords may take long, and must not delay Kafka clients.
+    let answered = system::aside(async move {
+        match data(&watched, &request).await {
+            Ok(data) => Response {
+                kind: "application/json",
+                ..Response::text(200, data.to_string())
+            },
+            Err(refusal) => refusal,
+        }
+    });
+    let broken = || Response::text(500, "The request could not be handled.");
+    answered.await.unwrap_or_else(broken)
+}
+
+fn not_found() -> Response {
+    Response::text(404, "there are /, /metrics and /health\n")
+}
+
+async fn data(watched: &Watched, request: &Request) -> Answer {
+    if !watched.is_open.load(Ordering::Relaxed) {
+        return Err(Response::text(503, "This node is starting or stopping."));
+    }
+    let entry = Entry::choose(watched)?;
+    match (request.method, request.path.as_str()) {
+        (Method::Post, "/api/login") => entry.log_in(request).await,
+        (Method::Post, "/api/logout") => {
+            watched.page.sessions.end(request);
+            Ok(Json::Null)
+        }
+        (Method::Post, _) => write(watched, &entry, request).await,
+        (Method::Get | Method::Head, _) => read(watched, &entry, request).await,
+    }
+}
+
+async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
+    let viewer = entry.viewer(request)?;
+    let mut cluster = entry.connect(&viewer, cluster::READING);
+    let name = |name| request.value(name).unwrap_or_default();
+    let found = match request.path.as_str() {
+        "/api/session" => Ok(Json::of([
+            ("cluster", Json::text(watched.services.metadata.cluster_id.as_str())),
+            ("node", Json::number(watched.services.metadata.node_id)),
+            ("user", viewer.user().map_or(Json::Null, Json::text)),
+            ("writes", Json::Bool(watched.page.may_write(request))),
+        ])),
+        "/api/cluster" => topics::list(&mut cluster).await,
+        "/api/topic" => topics::describe(&mut cluster, name("topic")).await,
+        "/api/traffic" => topics::traffic(watched, &mut cluster).await,
+        "/api/messages" => messages::read(&mut cluster, request).await,
+        "/api/groups" => groups::list(&mut cluster, request.value("topic")).await,
+        "/api/group" => groups::describe(&mut cluster, name("group")).await,
+        "/api/brokers" => brokers::list(watched, &mut cluster).await,
+        _ => Err(not_found()),
+    };
+    // The password was changed, or the user was deleted.
+    if found.as_ref().is_err_and(|refusal| refusal.status == 401) {
+        watched.page.sessions.end(request);
+    }
+    found.map(|found| cluster.with_silent_brokers(found))
+}
+
+async fn write(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
+    let viewer = entry.viewer(request)?;
+    if !watched.page.may_write(request) {
+        let reason = "This page only reads. With ottla.http.writes=true it may make changes.";
+        return Err(Response::text(403, reason));
+    }
+    let form = Form::of(request)?;
+    let mut cluster = entry.connect(&viewer, cluster::WRITING);
+    match request.path.as_str() {
+        "/api/create-topic" => changes::create_topic(&mut cluster, &form).await,
+        "/api/produce" => changes::produce(&mut cluster, &form, watched.services.process.clock.now()).await,
+        "/api/reset-offsets" => changes::reset_offsets(&mut cluster, &form).await,
+        _ => Err(not_found()),
+    }
+}
+
+/// The JSON object in the body of a POST request.
+struct Form(Json);
+
+impl Form {
+    fn of(request: &Request) -> Result<Form, Response> {
+        let json = std::str::from_utf8(&request.body).ok().and_then(Json::parse);
+        json.map(Form).ok_or_else(|| invalid("The request is not JSON."))
+    }
+
+    /// A field that is present and not null.
+    fn field(&self, name: &str) -> Option<&Json> {
+        self.0.find(name).ok().flatten().filter(|value| **value != Json::Null)
+    }
+
+    fn text(&self, name: &str) -> Result<Option<&str>, Response> {
+        let text = self.field(name).map(Json::as_text).transpose();
+        text.map_err(|_| invalid(format!("The {name} must be a text.")))
+    }
+
+    fn required(&self, name: &str) -> Result<&str, Response> {
+        let text = self.text(name)?.filter(|text| !text.is_empty());
+        text.ok_or_else(|| invalid(format!("The {name} is missing.")))
+    }
+
+    fn number<T: TryFrom<i64>>(&self, name: &str) -> Result<Option<T>, Response> {
+        let Some(value) = self.field(name) else { return Ok(None) };
+        let number = value.as_long().ok().and_then(|number| T::try_from(number).ok());
+        let refusal = || invalid(format!("The value of {name} is not a valid number."));
+        number.map(Some).ok_or_else(refusal)
+    }
+
+    /// A list of `[name, value]`. It is empty if the field is missing.
+    fn pairs(&self, name: &str) -> Result<Vec<(&str, &str)>, Response> {
+        fn pair(pair: &Json) -> Option<(&str, &str)> {
+            match pair.list().ok()? {
+                [Json::Text(name), Json::Text(value)] => Some((name, value)),
+                _ => None,
+            }
+        }
+        let list = self.field(name).map_or(Some(&[][..]), |list| list.list().ok());
+        let pairs = list.and_then(|list| list.iter().map(pair).collect());
+        pairs.ok_or_else(|| invalid(format!("The {name} must be pairs of a name and a value.")))
+    }
+}
+
+fn invalid(reason: impl Into<String>) -> Response {
+    Response::text(400, reason)
+}
+
+/// A number, or null if it is not known.
+fn optional(number: Option<i64>) -> Json {
+    number.map_or(Json::Null, Json::number)
+}
+
+impl From<Failure> for Response {
+    fn from(failure: Failure) -> Response {
+        let status = match failure.code {
+            ErrorCode::SaslAuthenticationFailed => 401,
+            ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed => 403,
+            ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => 404,
+            ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::NetworkException => 503,
+            _ => 400,
+        };
+        Response::text(status, failure.to_string())
+    }
+}

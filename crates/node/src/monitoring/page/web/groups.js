@@ -1,0 +1,89 @@
+// The list of consumer groups, and the view of one group.
+
+import { resetOffsetsButton } from './actions.js'
+import { get } from './api.js'
+import { bar, card, link, make, search, styled, update } from './elements.js'
+import { number } from './format.js'
+import { Table, numberColumn } from './table.js'
+
+export function groupsTable(empty) {
+  const topics = ({ topics }) => [topics.slice(0, 3).map(topic => [link('topic', topic), ' ']), topics.length > 3 && `+${topics.length - 3}`]
+  return new Table([
+    { title: 'Group', value: group => group.id, cell: group => link('group', group.id) },
+    { title: 'State', value: group => group.state, cell: state, style: 'word' },
+    { title: 'Topics', value: group => group.topics[0] ?? '', cell: topics, style: 'optional' },
+    numberColumn('Members', group => group.members, 'optional'),
+    numberColumn('Lag', group => group.lag),
+  ], { empty, sortBy: 'Lag' })
+}
+
+function state(group) {
+  return styled({ Stable: 'good', Empty: 'soft' }[group.state] ?? 'warning', group.state)
+}
+
+export function groupsView() {
+  let groups = []
+  const table = groupsTable('No group found.')
+  const draw = () => table.show(groups.filter(group => words.finds(group.id, ...group.topics)))
+  const words = search('Find a group or its topic', draw)
+  async function refresh() {
+    const response = await get('groups')
+    groups = response.groups
+    draw()
+    return response
+  }
+  return { element: make('div', {}, bar(make('h2', {}, 'Groups'), words), table.element), refresh }
+}
+
+export function groupView(id = '') {
+  let summary = { topics: [] }
+  const cards = make('div', { class: 'cards' })
+  const members = new Table([
+    { title: 'Client', value: member => member.client },
+    { title: 'Member', value: member => member.instance ?? member.id, style: 'optional' },
+    { title: 'Host', value: member => member.host, style: 'word' },
+    { title: 'Assigned', value: member => member.assigned.length, cell: assignment },
+    numberColumn('Lag', member => member.lag),
+  ], { empty: 'The group has no members.', sortBy: 'Lag' })
+  const offsets = new Table([
+    { title: 'Topic', value: row => row.topic, cell: row => link('topic', row.topic) },
+    numberColumn('Partition', row => row.partition),
+    { title: 'Client', value: row => row.member?.client ?? '', style: 'optional' },
+    numberColumn('Committed', row => row.committed),
+    numberColumn('End offset', row => row.end, 'optional'),
+    numberColumn('Lag', row => row.lag),
+  ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
+
+  async function refresh() {
+    const group = await get('group', { group: id })
+    summary = group.summary
+    connect(group)
+    update(cards, [
+      card('Lag', number(summary.lag)), card('State', state(summary)), card('Members', number(summary.members)),
+      card('Protocol', summary.type), card('Coordinator', `Broker ${summary.coordinator}`),
+    ])
+    members.show(group.members)
+    offsets.show(group.offsets)
+    return group
+  }
+
+  const title = bar(make('h2', {}, id), resetOffsetsButton(id, () => summary, refresh))
+  const element = make('div', {}, title, cards, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsets.element)
+  return { element, refresh }
+}
+
+// Gives each partition its member, and each member the lag of its partitions.
+function connect({ members, offsets }) {
+  const rows = new Map(offsets.map(row => [`${row.topic}:${row.partition}`, row]))
+  for (const member of members) {
+    for (const row of member.assigned.map(partition => rows.get(partition.join(':')))) {
+      row.member = member
+      if (row.lag !== null) member.lag = (member.lag ?? 0) + row.lag
+    }
+  }
+}
+
+function assignment({ assigned }) {
+  const byTopic = [...Map.groupBy(assigned, ([topic]) => topic)]
+  return byTopic.map(([topic, partitions]) => make('div', {}, link('topic', topic), ` ${partitions.map(([, index]) => index).join(', ')}`))
+}

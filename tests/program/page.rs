@@ -1,0 +1,310 @@
+//! The login, the permissions and the data of the web page. `compat/page` tests the page itself, in a browser.
+
+use crate::monitoring::free_port;
+use crate::support::certificates::Authority;
+use crate::support::client::Client;
+use crate::support::log::batch;
+use crate::support::{Broker, Start, TestFolder, users};
+use ottla_base::json::Json;
+use ottla_base::record::build::BatchSpec;
+use ottla_base::record::compress::Compression;
+use ottla_base::record::{BatchBuilder, Codec};
+use ottla_decisions::auth::scram::Mechanism;
+use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
+use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_schema::create_acls_response::CreateAclsResponse;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+/// Kafka's codes for ACLs.
+const TOPIC: i8 = 2;
+const READ: i8 = 3;
+const DESCRIBE: i8 = 8;
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+
+const JSON: &str = "Content-Type: application/json\r\n";
+const PLAIN_USERS: &str =
+    "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"alice-secret\";";
+
+/// Sends requests as the page does.
+#[derive(Clone)]
+struct Browser {
+    port: u16,
+    token: String,
+}
+
+fn open(start: Start) -> (Broker, Browser) {
+    let (port, token) = (free_port(), String::new());
+    let broker = start.argument("--http").argument(&format!("127.0.0.1:{port}")).start();
+    (broker, Browser { port, token })
+}
+
+impl Browser {
+    fn send(&self, request_line: &str, headers: &str, body: &str) -> (u16, String) {
+        let (token, length) = (&self.token, body.len());
+        let request = format!(
+            "{request_line} HTTP/1.1\r\nHost: localhost:1\r\nAuthorization: Bearer {token}\r\n{headers}\
+             Content-Length: {length}\r\n\r\n{body}"
+        );
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+    }
+
+    fn get(&self, path: &str) -> (u16, String) {
+        self.send(&format!("GET {path}"), "", "")
+    }
+
+    fn post(&self, path: &str, body: &str) -> (u16, String) {
+        self.send(&format!("POST {path}"), JSON, body)
+    }
+
+    /// Returns a browser with a session, or the status of the refusal.
+    fn log_in(&self, user: &str, password: &str) -> Result<Browser, u16> {
+        let (status, body) = self.post("/api/login", &format!(r#"{{"user":"{user}","password":"{password}"}}"#));
+        let answer = Json::parse(&body).filter(|_| status == 200).ok_or(status)?;
+        let token = answer.field("token").unwrap().as_text().unwrap().to_owned();
+        Ok(Browser { port: self.port, token })
+    }
+}
+
+/// Creates topics with one record each.
+fn fill(client: &mut Client, topics: &[&str]) {
+    for topic in topics {
+        assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
+        client.await_leaders().unwrap();
+        let records = batch(&format!("in-{topic}"), 1, 20, BatchSpec::default());
+        assert_eq!(client.produce(topic, 0, records).unwrap().error_code, 0);
+    }
+}
+
+#[test]
+fn without_a_login_only_metrics_and_health_answer_and_no_login_fails() {
+    let folder = TestFolder::make();
+    let (_broker, stranger) = open(users::broker(folder.path()));
+    for path in ["session", "cluster", "brokers", "groups", "traffic", "messages?topic=t"] {
+        assert_eq!(stranger.get(&format!("/api/{path}")).0, 401, "{path}");
+    }
+    assert_eq!(stranger.post("/api/create-topic", r#"{"topic":"t"}"#).0, 401);
+    assert_eq!((stranger.get("/").0, stranger.get("/health").0), (200, 200));
+    let (status, metrics) = stranger.get("/metrics");
+    assert_eq!(status, 200);
+    let mut failures = metrics
+        .lines()
+        .filter(|line| line.contains("failed_authentication_total{"));
+    assert!(failures.all(|line| line.ends_with(" 0")), "{metrics}");
+    assert_eq!(stranger.log_in("alice", "wrong").err(), Some(401));
+    assert_eq!(stranger.log_in("unknown", "wrong").err(), Some(401));
+}
+
+#[test]
+fn a_user_sees_and_changes_only_what_acls_allow() {
+    let folder = TestFolder::make();
+    let (broker, stranger) = open(users::broker(folder.path()));
+    let mut client = users::come(broker.address(), "admin");
+    fill(&mut client, &["readable", "listed", "secret"]);
+    client.allow("alice", READ, (TOPIC, "readable"));
+    client.allow("alice", DESCRIBE, (TOPIC, "listed"));
+    let admin = stranger.log_in("admin", "admin-secret").unwrap();
+    let alice = stranger.log_in("alice", "alice-secret").unwrap();
+    for path in ["/api/cluster", "/api/brokers", "/api/traffic"] {
+        let shown = alice.get(path).1;
+        assert!(shown.contains("listed") && !shown.contains("secret"), "{shown}");
+        assert!(admin.get(path).1.contains("secret"), "{path}");
+    }
+    for (path, private) in [
+        ("/api/brokers", "path"),
+        ("/api/brokers", "active"),
+        ("/api/topic?topic=listed", "retention.ms"),
+    ] {
+        assert!(
+            admin.get(path).1.contains(private) && !alice.get(path).1.contains(private),
+            "{private}"
+        );
+    }
+    assert!(alice.get("/api/messages?topic=readable").1.contains("in-readable"));
+    assert_eq!(alice.get("/api/messages?topic=listed").0, 403);
+    assert_eq!(alice.get("/api/topic?topic=secret").0, 403);
+    for (path, body) in [
+        ("/api/create-topic", r#"{"topic":"new"}"#),
+        ("/api/produce", r#"{"topic":"readable","value":"v"}"#),
+        (
+            "/api/reset-offsets",
+            r#"{"group":"g","topic":"readable","to":"latest"}"#,
+        ),
+    ] {
+        assert_eq!(
+            (alice.post(path, body).0, admin.post(path, body).0),
+            (403, 200),
+            "{path}"
+        );
+    }
+    assert!(admin.get("/api/groups").1.contains("readable") && !alice.get("/api/groups").1.contains("readable"));
+    assert_eq!(alice.post("/api/logout", "{}").0, 200);
+    assert_eq!((alice.get("/api/cluster").0, admin.get("/api/cluster").0), (401, 200));
+}
+
+#[test]
+fn a_scram_user_can_log_in_until_the_password_changes() {
+    let folder = TestFolder::make();
+    let (broker, stranger) = open(users::broker(folder.path()));
+    let mut admin = users::come(broker.address(), "admin");
+    let mut set_password = |password: &str| {
+        let credential = ScramCredentialUpsertion {
+            name: "carol".into(),
+            mechanism: Mechanism::Sha256 as i8,
+            iterations: 4096,
+            salted_password: Mechanism::Sha256.salted_password(password, b"salt", 4096).into(),
+            salt: b"salt".to_vec().into(),
+        };
+        let request = AlterUserScramCredentialsRequest {
+            upsertions: vec![credential],
+            deletions: Vec::new(),
+        };
+        let answer: AlterUserScramCredentialsResponse = admin.call(0, &request).unwrap();
+        assert_eq!(answer.results[0].error_code, 0);
+    };
+    set_password("first");
+    let carol = stranger.log_in("carol", "first").unwrap();
+    assert_eq!(carol.get("/api/cluster").0, 200);
+    set_password("second");
+    assert_eq!(carol.get("/api/cluster").0, 401);
+    assert_eq!(carol.get("/api/session").0, 401);
+}
+
+/// The listener for clients has no trust store either, as is usual.
+#[test]
+fn an_open_inter_broker_listener_is_used_only_if_it_is_named() {
+    let folder = TestFolder::make();
+    let keys = Authority::new("authority").sign("broker", &["kafka.example"]);
+    let start = || {
+        Start::on(&folder.join("data"))
+            .set("listeners", "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0")
+            .set("ssl.keystore.type", "PEM")
+            .set("ssl.keystore.location", &keys.save(&folder, "broker.pem"))
+            .set("sasl.enabled.mechanisms", "PLAIN")
+            .set("listener.name.sasl_ssl.plain.sasl.jaas.config", PLAIN_USERS)
+    };
+    let (broker, stranger) = open(start());
+    assert_eq!(stranger.get("/api/cluster").0, 401);
+    let alice = stranger.log_in("alice", "alice-secret").unwrap();
+    assert_eq!(alice.get("/api/cluster").0, 200);
+    broker.stop();
+    let (_broker, stranger) = open(start().set("ottla.http.client.listener.name", "plaintext"));
+    assert_eq!(stranger.get("/api/cluster").0, 200);
+}
+
+/// The brokers see the address of the node, not that of the browser.
+#[test]
+fn acls_for_other_addresses_are_not_lent_to_a_browser() {
+    let folder = TestFolder::make();
+    let (broker, stranger) = open(users::broker(folder.path()));
+    let mut admin = users::come(broker.address(), "admin");
+    let alice = stranger.log_in("alice", "alice-secret").unwrap();
+    let bob = stranger.log_in("bob", "bob-secret").unwrap();
+    for (browser, user, permission_type, host, status) in [
+        (&alice, "User:alice", ALLOW, "127.0.0.1", 200),
+        (&alice, "User:alice", DENY, "192.0.2.1", 200),
+        (&alice, "User:alice", ALLOW, "192.0.2.1", 403),
+        (&bob, "User:*", DENY, "127.0.0.1", 403),
+    ] {
+        let creations = vec![AclCreation {
+            resource_type: TOPIC,
+            resource_name: "t".into(),
+            resource_pattern_type: 3,
+            principal: user.into(),
+            host: host.into(),
+            operation: READ,
+            permission_type,
+        }];
+        let _: CreateAclsResponse = admin.call(3, &CreateAclsRequest { creations }).unwrap();
+        assert_eq!(browser.get("/api/cluster").0, status, "{user} {permission_type} {host}");
+    }
+}
+
+#[test]
+fn other_web_sites_and_proxies_cannot_make_changes() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    let create = |headers: &str| browser.send("POST /api/create-topic", headers, r#"{"topic":"t"}"#).0;
+    for headers in [
+        String::new(),
+        "Content-Type: text/plain; application/json\r\n".to_owned(),
+        format!("{JSON}Origin: http://evil.example\r\n"),
+        format!("{JSON}Origin: http://localhost:2\r\n"),
+        format!("{JSON}Origin: null\r\n"),
+        format!("{JSON}Sec-Fetch-Site: same-site\r\n"),
+        format!("{JSON}X-Forwarded-For: 192.0.2.1\r\n"),
+    ] {
+        assert_eq!(create(&headers), 403, "{headers}");
+    }
+    assert_eq!(browser.get("/api/create-topic?topic=t").0, 404);
+    assert_eq!(browser.send("OPTIONS /api/create-topic", "", "").0, 405);
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert!(client.metadata().unwrap().topics.is_empty());
+    assert_eq!(create(&format!("{JSON}Origin: http://localhost:1\r\n")), 200);
+}
+
+#[test]
+fn changes_can_be_switched_off() {
+    let folder = TestFolder::make();
+    let (_broker, browser) = open(Start::on(folder.path()).set("ottla.http.writes", "false"));
+    for path in ["/api/create-topic", "/api/produce", "/api/reset-offsets"] {
+        assert_eq!(browser.post(path, r#"{"topic":"t"}"#).0, 403, "{path}");
+    }
+}
+
+#[test]
+fn pages_of_messages_have_no_gaps_or_repeats_even_if_timestamps_go_back() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 3, &[("retention.ms", "-1")]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    for partition in 0..3 {
+        let mut records = BatchBuilder::new(BatchSpec::default());
+        (0..10).for_each(|offset| records.push((offset * 7 + i64::from(partition)) % 10, None, None, &[]));
+        let records = records.finish(Compression::of(Codec::None));
+        assert_eq!(client.produce("t", partition, records).unwrap().error_code, 0);
+    }
+    let all: Vec<_> = (0..3)
+        .flat_map(|partition| (0..10).map(move |offset| (partition, offset)))
+        .collect();
+    for (order, bound, side) in [("newest", "ends", 0), ("oldest", "starts", 1)] {
+        let (mut seen, mut positions) = (Vec::new(), String::new());
+        for number in 1..=8 {
+            let (_, page) = browser.get(&format!(
+                "/api/messages?topic=t&count=4&order={order}&{bound}={positions}"
+            ));
+            let page = Json::parse(&page).unwrap();
+            for message in page.field("messages").unwrap().list().unwrap() {
+                let number = |name| message.field(name).unwrap().as_int().unwrap();
+                seen.push((number("partition"), number("offset")));
+            }
+            assert_eq!(page.field("more").unwrap(), &Json::Bool(number < 8), "{order} {number}");
+            let covered = page.field("covered").unwrap();
+            let position = |index: &str| format!("{index}:{}", covered.field(index).unwrap().list().unwrap()[side]);
+            positions = ["0", "1", "2"].map(position).join(",");
+        }
+        seen.sort_unstable();
+        assert_eq!(seen, all, "{order}");
+    }
+}
+
+#[test]
+fn the_newest_message_is_shown_even_if_messages_are_large() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    let mut client = Client::connect(broker.address()).unwrap();
+    fill(&mut client, &["t"]);
+    for number in 0..20 {
+        let records = batch(&format!("large-{number}"), 1, 200_000, BatchSpec::default());
+        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+    }
+    assert!(browser.get("/api/messages?topic=t").1.contains("large-19"));
+}
