@@ -4,6 +4,7 @@
 
 use crate::local_cluster::{ClusterOptions, MOST_BROKERS, MOST_CONTROLLERS};
 use clap::{Arg, ArgMatches, Command};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 /// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
@@ -47,7 +48,22 @@ pub fn command() -> Command {
                 .value_parser(clap::value_parser!(PathBuf))
                 .help("Where each has a folder of its own, and a log"),
         )
+        .arg(
+            Arg::new("http")
+                .long("http")
+                .value_name("HOST:PORT")
+                .value_parser(loopback_address)
+                .help("Address of the page [default: 127.0.0.1:9080, or a free port]"),
+        )
         .arg(super::start::overrides())
+}
+
+/// The page of this cluster needs no login and may make changes, so it is only for this machine.
+fn loopback_address(text: &str) -> Result<SocketAddr, String> {
+    let found = text.to_socket_addrs().into_iter().flatten();
+    let loopback = found.filter(|address| address.ip().is_loopback());
+    let preferred = loopback.min_by_key(SocketAddr::is_ipv6);
+    preferred.ok_or_else(|| "a loopback address with a port is needed, as in 127.0.0.1:8080".to_owned())
 }
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.
@@ -57,6 +73,7 @@ pub fn wishes(matches: &ArgMatches) -> Result<ClusterOptions, String> {
         brokers: number("brokers"),
         controllers: number("controllers"),
         port: number("port"),
+        http: matches.get_one("http").copied(),
         folder: matches.get_one::<PathBuf>("dir").cloned().unwrap_or_default(),
         overrides: super::start::overridden(matches)?,
     })

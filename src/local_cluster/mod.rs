@@ -6,15 +6,17 @@
 //! cannot reach.
 //!
 //! This file prepares the cluster and carries out the user's commands (`commands.rs`). `node.rs` runs one process, and
-//! `links.rs` is the network between the nodes, which can be cut.
+//! `links.rs` is the network between the nodes, which can be cut. `page.rs` is the address of the web page.
 
 mod commands;
 mod links;
 mod node;
+mod page;
 
 use crate::local_cluster::commands::{Act, Command};
 use crate::local_cluster::links::{Door, HOST, Links};
 use crate::local_cluster::node::Node;
+use crate::local_cluster::page::Page;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::system;
 use ottla_base::system::{Instant, Next, Tasks, Worker, announce};
@@ -22,6 +24,7 @@ use ottla_base::types::NodeId;
 use ottla_node::format;
 use ottla_node::format::{Plan, World, folders};
 use std::io::{BufRead, IsTerminal};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -46,6 +49,8 @@ pub struct ClusterOptions {
     /// Port of the first broker; the next brokers use the ports after it. With 0, the operating system chooses all
     /// ports.
     pub port: u16,
+    /// Address of the web page; `None` for the usual one.
+    pub http: Option<SocketAddr>,
     /// Gets a log dir and a log file for each node. A later run with the same folder continues with the same data.
     pub folder: PathBuf,
     /// Configuration for every node; it wins over the cluster's own settings.
@@ -76,6 +81,7 @@ struct Cluster {
     /// The brokers, then the controllers.
     nodes: Vec<Node>,
     links: Links,
+    page: Page,
 }
 
 /// Configuration that all nodes share. Topics get three replicas, or as many as there are brokers, and one replica may
@@ -137,6 +143,7 @@ impl Cluster {
     /// Sets up the nodes, and formats log dirs that are not formatted yet.
     async fn prepare(wishes: ClusterOptions) -> Result<Cluster, String> {
         check_controllers(&wishes)?;
+        let page = Page::open(wishes.http)?;
         let links = Links::default();
         let door = |id| {
             links
@@ -163,14 +170,14 @@ impl Cluster {
             nodes.push(node(id, None, door, &folder_of_controller(id)));
         }
         format_all(&wishes.folder, &nodes).await?;
-        Ok(Cluster { nodes, links })
+        Ok(Cluster { nodes, links, page })
     }
 
     /// Starts all nodes, waits until each of them serves, and prints the bootstrap addresses.
     async fn start(&mut self) -> Result<(), String> {
         let mut starting = Tasks::new();
         for (place, node) in self.nodes.iter_mut().enumerate() {
-            let process = node.start();
+            let process = node.start(&self.page);
             let process = process.map_err(|error| format!("{} cannot be started: {error}", node.name()))?;
             // Wait for all nodes at the same time, because no broker serves before the controllers do.
             starting.spawn(async move { (place, process.serves().await) });
@@ -191,6 +198,7 @@ impl Cluster {
             format!("localhost:{port}")
         });
         let bootstrap = addresses.collect::<Vec<_>>().join(",");
+        announce(format!("The page is at http://{}/#brokers", self.page.address));
         announce(format!(
             "The cluster is ready: {bootstrap} (help lists what it can be told)"
         ));
@@ -207,7 +215,11 @@ impl Cluster {
                 Ok(Some(Command::Quit)) => return Ok(()),
                 Ok(Some(Command::Help)) => announce(commands::HELP),
                 Ok(Some(Command::Status)) => announce(self.status()),
-                Ok(Some(Command::To(id, act))) => self.act(id, act).await,
+                Ok(Some(Command::To(id, act))) => {
+                    self.steer_page(Some(id));
+                    self.act(id, act).await;
+                    self.steer_page(None);
+                }
                 Err(wrong) => announce(&wrong),
             }
         }
@@ -217,6 +229,13 @@ impl Cluster {
             // A script started the cluster. Its input may have ended, but the cluster must keep running.
             std::future::pending().await
         }
+    }
+
+    /// Keeps the page away from nodes that are paused or isolated, and from the one that a command is about to change.
+    fn steer_page(&self, changing: Option<NodeId>) {
+        let unfit = |node: &&Node| node.is_paused() || self.links.is_isolated(node.id);
+        let unfit = self.nodes.iter().filter(unfit).map(|node| node.id);
+        self.page.avoid(unfit.chain(changing).collect());
     }
 
     /// The number of brokers.
@@ -255,7 +274,7 @@ impl Cluster {
             return announce(format!("{name} does not run"));
         }
         match act {
-            Act::Restart => return restart(node).await,
+            Act::Restart => return restart(node, &self.page).await,
             Act::Kill => node.kill().await,
             Act::Pause => node.pause(true),
             Act::Resume => node.pause(false),
@@ -294,10 +313,10 @@ async fn stop(nodes: &mut [Node], patience: Duration) {
 
 /// Stops a node, starts it again and announces when it serves. That last wait runs in the background: a broker may wait
 /// for a dead controller, which the user can only restart if commands still work.
-async fn restart(node: &mut Node) {
+async fn restart(node: &mut Node, page: &Page) {
     let name = node.name();
     stop(std::slice::from_mut(node), PATIENCE_WITH_ONE).await;
-    match node.start() {
+    match node.start(page) {
         Ok(starting) => drop(system::spawn(async move {
             match starting.serves().await {
                 Ok(_) => announce(format!("{name} runs again")),

@@ -1,7 +1,9 @@
 //! One node of the cluster: its settings, and its current process.
 
 use crate::local_cluster::links::{Door, HOST, NodeAddress};
+use crate::local_cluster::page::Page;
 use ottla_base::config::Properties;
+use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
@@ -13,7 +15,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
-use tokio::io::{AsyncBufReadExt, BufReader, copy, sink};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
@@ -36,6 +38,8 @@ pub struct Node {
 
 /// A process that has started but does not serve yet.
 pub struct Starting {
+    id: NodeId,
+    page: Page,
     /// The standard output of the process, where it reports its ports.
     says: BufReader<ChildStdout>,
     log: PathBuf,
@@ -84,6 +88,9 @@ impl Node {
                     format!("PLAINTEXT://localhost:{port},NODES://{HOST}:{door}"),
                 ),
                 ("inter.broker.listener.name", "NODES".to_owned()),
+                (HTTP_LISTENER, format!("{HOST}:0")),
+                // The page reaches the brokers as clients do, so an isolated broker does not make it wait.
+                (HTTP_CLIENT_LISTENER, "PLAINTEXT".to_owned()),
             ]
             .to_vec(),
         };
@@ -94,7 +101,7 @@ impl Node {
 
     /// Starts the process, and passes all settings as `--override`. The caller must await `Starting::serves`, because
     /// the proxy learns the node's port only there.
-    pub fn start(&mut self) -> io::Result<Starting> {
+    pub fn start(&mut self, page: &Page) -> io::Result<Starting> {
         let mut command = std::process::Command::new(std::env::current_exe()?);
         for (key, value) in self.settings() {
             command.arg("--override").arg(format!("{key}={value}"));
@@ -115,6 +122,8 @@ impl Node {
         self.is_paused = false;
         self.door.place.send_replace(NodeAddress::Coming);
         Ok(Starting {
+            id: self.id,
+            page: page.clone(),
             says: BufReader::new(says),
             log: self.log.clone(),
             said_before,
@@ -188,8 +197,7 @@ impl Starting {
             if let (Some(first), Some(last)) = (ports.first(), ports.last()) {
                 self.place.send_replace(NodeAddress::Port(*last));
                 let first = *first;
-                // Keep reading the node's output. Otherwise the pipe would fill up and block the node.
-                system::spawn(async move { copy(&mut self.says, &mut sink()).await });
+                system::spawn(self.read_to_end());
                 return Ok(first);
             }
             line.clear();
@@ -200,6 +208,27 @@ impl Starting {
         let reason = said.lines().last().unwrap_or("it ended without a word");
         Err(reason.trim_start_matches("ottla: ").to_owned())
     }
+
+    /// Reads the rest of the output, which would fill up the pipe otherwise. A broker's page is used from the line
+    /// that announces it until the process ends.
+    async fn read_to_end(self) {
+        let (mut lines, mut http_port) = (self.says.split(b'\n'), None);
+        while let Ok(Some(line)) = lines.next_segment().await {
+            if let Some(port) = page_port_in(&String::from_utf8_lossy(&line)) {
+                self.page.add(self.id, port);
+                http_port = Some(port);
+            }
+        }
+        if let Some(port) = http_port {
+            self.page.remove(self.id, port);
+        }
+    }
+}
+
+/// Finds the port in a line like `The page is at http://127.0.0.1:8080/ ...`.
+fn page_port_in(line: &str) -> Option<u16> {
+    let (address, _) = line.strip_prefix("The page is at http://")?.split_once('/')?;
+    address.parse::<SocketAddr>().ok().map(|address| address.port())
 }
 
 /// Finds the ports in a line like `... listens on 127.0.0.1:9092, 127.0.0.1:40001, data in ...`.

@@ -1,0 +1,111 @@
+//! The web page of the cluster. It has one address, which keeps working while brokers are killed.
+//!
+//! Each broker serves the page on a port of its own. This proxy forwards each connection to a broker that runs and
+//! reaches the other nodes, because only such a broker knows the current leaders.
+
+use crate::local_cluster::links::HOST;
+use ottla_base::system;
+use ottla_base::system::{SocketOptions, TcpListener, TcpStream};
+use ottla_base::types::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+use tokio::io::copy_bidirectional;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// The port if the user names none. It is not 8080, which the application under test is likely to need.
+const USUAL_PORT: u16 = 9080;
+/// How long a connection waits for a broker that can serve it.
+const WAIT_FOR_BROKER: Duration = Duration::from_secs(1);
+/// Time limit for a connection. Brokers close theirs earlier, unless they are paused.
+const LONGEST_CONNECTION: Duration = Duration::from_secs(15);
+/// Pause after a failed `accept`.
+const AFTER_A_FAILURE: Duration = Duration::from_millis(100);
+
+/// The proxy. Clones share their state.
+#[derive(Clone)]
+pub struct Page {
+    pub address: SocketAddr,
+    brokers: watch::Sender<Brokers>,
+}
+
+#[derive(Default)]
+struct Brokers {
+    /// The HTTP ports of the brokers that run.
+    ports: BTreeMap<NodeId, u16>,
+    /// Nodes that are paused, isolated or about to stop.
+    avoided: BTreeSet<NodeId>,
+}
+
+impl Brokers {
+    fn choose(&self) -> Option<u16> {
+        let usable = self.ports.iter().find(|(id, _)| !self.avoided.contains(id));
+        usable.map(|(_, port)| *port)
+    }
+}
+
+impl Page {
+    /// Listens on the given address. Without one, it uses the usual port, or any other if that is taken.
+    pub fn open(wanted: Option<SocketAddr>) -> Result<Page, String> {
+        let options = SocketOptions {
+            backlog: 128,
+            send_buffer: None,
+            receive_buffer: None,
+        };
+        let on_port = |port: u16| system::bind((Ipv4Addr::LOCALHOST, port).into(), options);
+        let socket = match wanted {
+            Some(address) => system::bind(address, options),
+            None => on_port(USUAL_PORT).or_else(|_| on_port(0)),
+        };
+        let failure = |error: io::Error| format!("no port for the page: {error}");
+        let socket = socket.map_err(failure)?;
+        let page = Page {
+            address: socket.local_addr().map_err(failure)?,
+            brokers: watch::Sender::default(),
+        };
+        system::spawn(serve(socket, page.brokers.subscribe()));
+        Ok(page)
+    }
+
+    /// Notes that a broker serves the page on this port.
+    pub fn add(&self, broker: NodeId, port: u16) {
+        self.brokers.send_modify(|brokers| {
+            brokers.ports.insert(broker, port);
+        });
+    }
+
+    /// Notes that a process has ended. The broker's next process may have been added already.
+    pub fn remove(&self, broker: NodeId, port: u16) {
+        self.brokers
+            .send_modify(|brokers| brokers.ports.retain(|id, known| (*id, *known) != (broker, port)));
+    }
+
+    /// Replaces the set of nodes that get no connections.
+    pub fn avoid(&self, nodes: BTreeSet<NodeId>) {
+        self.brokers.send_modify(|brokers| brokers.avoided = nodes);
+    }
+}
+
+async fn serve(socket: TcpListener, brokers: watch::Receiver<Brokers>) {
+    loop {
+        match socket.accept().await {
+            // After an error the connection is closed, and the page says that no broker answers.
+            Ok((browser, _)) => drop(system::spawn(timeout(
+                LONGEST_CONNECTION,
+                forward(browser, brokers.clone()),
+            ))),
+            Err(_) => sleep(AFTER_A_FAILURE).await,
+        }
+    }
+}
+
+async fn forward(mut browser: TcpStream, mut brokers: watch::Receiver<Brokers>) -> io::Result<()> {
+    // Browsers open connections in advance. The broker is chosen only when the request comes.
+    browser.readable().await?;
+    let usable = timeout(WAIT_FOR_BROKER, brokers.wait_for(|brokers| brokers.choose().is_some())).await?;
+    let port = usable.ok().and_then(|brokers| brokers.choose());
+    let mut broker = system::connect(HOST, port.ok_or(io::ErrorKind::NotConnected)?).await?;
+    copy_bidirectional(&mut browser, &mut broker).await.map(drop)
+}
