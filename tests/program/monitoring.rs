@@ -134,6 +134,20 @@ fn metrics_of_the_strimzi_dashboard_exist_and_count_client_traffic() {
 }
 
 #[test]
+fn a_partition_that_takes_acks_all_is_not_reported_as_under_min_isr() {
+    let watched = start();
+    let mut client = Client::connect(watched.broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[("min.insync.replicas", "2")]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let records = crate::support::log::batch("t", 1, 10, BatchSpec::default());
+    assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+    assert_eq!(
+        watched.metrics()["kafka_server_replicamanager_underminisrpartitioncount"],
+        0.0
+    );
+}
+
+#[test]
 fn request_times_tell_waiting_from_work() {
     let watched = start();
     let mut client = Client::connect(watched.broker.address()).unwrap();

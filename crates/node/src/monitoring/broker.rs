@@ -20,7 +20,7 @@ struct Hosted {
     partition: Arc<Partition>,
     known: Arc<metadata::Partition>,
     leads: bool,
-    /// The topic's `min.insync.replicas`.
+    /// The topic's `min.insync.replicas`, but at most its number of replicas, as for `acks=all`.
     least_in_sync: usize,
 }
 
@@ -49,7 +49,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     let image = services.metadata.image();
     let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
         let known = image.partition(partition.topic_id, partition.index)?.clone();
-        let least_in_sync = partition.log().settings().min_insync_replicas;
+        let least_in_sync = partition.log().settings().min_insync_replicas.min(known.replicas.len());
         Some(Hosted {
             leads: partition.role().leads,
             known,
