@@ -95,6 +95,7 @@ impl Group {
 
     fn summary(&self, partitions: &BTreeSet<&TopicPartition>, ends: &Offsets) -> Json {
         let lags = partitions.iter().filter_map(|partition| self.lag(partition, ends));
+        let is_partial = partitions.iter().any(|partition| !ends.contains_key(partition));
         let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
         Json::of([
             ("id", Json::text(self.listed.group_id.as_str())),
@@ -104,6 +105,7 @@ impl Group {
             ("members", Json::number(self.members.len())),
             ("topics", Json::List(topics.into_iter().map(Json::text).collect())),
             ("lag", optional(lags.reduce(i64::saturating_add))),
+            ("isLagPartial", Json::Bool(is_partial)),
         ])
     }
 }

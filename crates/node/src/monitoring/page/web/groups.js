@@ -13,8 +13,13 @@ export function groupsTable(empty) {
     { title: 'State', value: group => group.state, cell: state, style: 'word' },
     { title: 'Topics', value: group => group.topics[0] ?? '', cell: topics, style: 'optional' },
     numberColumn('Members', group => group.members, 'optional'),
-    numberColumn('Lag', group => group.lag),
+    { ...numberColumn('Lag', group => group.lag), cell: lag },
   ], { empty, sortBy: 'Lag' })
+}
+
+// Partitions without a leader are missing from the sum.
+function lag(group) {
+  return `${group.isLagPartial && group.lag !== null ? '≥ ' : ''}${number(group.lag)}`
 }
 
 function state(group) {
@@ -59,7 +64,7 @@ export function groupView(id = '') {
     summary = group.summary
     connect(group)
     update(cards, [
-      card('Lag', number(summary.lag)), card('State', state(summary)), card('Members', number(summary.members)),
+      card('Lag', lag(summary)), card('State', state(summary)), card('Members', number(summary.members)),
       card('Protocol', summary.type), card('Coordinator', `Broker ${summary.coordinator}`),
     ])
     members.show(group.members)
