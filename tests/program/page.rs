@@ -224,6 +224,8 @@ fn acls_for_other_addresses_are_not_lent_to_a_browser() {
         }];
         let _: CreateAclsResponse = admin.call(3, &CreateAclsRequest { creations }).unwrap();
         assert_eq!(browser.get("/api/cluster").0, status, "{user} {permission_type} {host}");
+        let through_proxy = browser.send("GET /api/cluster", "X-Forwarded-For: 127.0.0.1\r\n", "");
+        assert_eq!(through_proxy.0, 403, "{user} {permission_type} {host}");
     }
 }
 

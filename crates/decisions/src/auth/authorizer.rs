@@ -100,11 +100,12 @@ impl Authorizer {
     }
 
     /// Whether the principal may have more rights from another address: an ACL allows something only elsewhere, or
-    /// denies something only here.
+    /// denies something only here. With an unspecified address, each ACL for a single host counts.
     pub fn may_gain_elsewhere(&self, acls: &Acls, asker: &Asker) -> bool {
         let mut for_one_host = acls.naming(&asker.principal).filter(|acl| acl.host != WILDCARD);
         let denies = |acl: &Acl| acl.permission_type == Permission::Deny.code();
-        !self.super_users.contains(&asker.principal) && for_one_host.any(|acl| denies(acl) == is_at(acl, asker.host))
+        let gains = |acl| asker.host.is_unspecified() || denies(acl) == is_at(acl, asker.host);
+        !self.super_users.contains(&asker.principal) && for_one_host.any(gains)
     }
 
     /// Whether the principal may do this on at least one resource of the type. A denied prefix overrides all allowed

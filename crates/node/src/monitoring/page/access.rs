@@ -21,7 +21,7 @@ use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_remote::client::Client;
 use ottla_remote::client::settings::{ClientSettings, Login};
-use std::net::IpAddr;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::info;
@@ -84,7 +84,13 @@ pub struct Viewer {
 }
 
 impl Viewer {
-    fn new(credentials: Option<Arc<Credentials>>, host: IpAddr) -> Viewer {
+    fn new(credentials: Option<Arc<Credentials>>, request: &Request) -> Viewer {
+        // Behind a proxy the browser's address is unknown, because the header that names it may be forged.
+        let host = if request.is_forwarded {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            request.peer
+        };
         let mut principal = Principal::anonymous();
         if let Some(credentials) = &credentials {
             principal.name = credentials.user.as_str().into();
@@ -148,7 +154,7 @@ impl<'a> Entry<'a> {
         } else {
             None
         };
-        let viewer = Viewer::new(credentials, request.peer);
+        let viewer = Viewer::new(credentials, request);
         self.check_acls(&viewer)?;
         Ok(viewer)
     }
@@ -186,7 +192,7 @@ impl<'a> Entry<'a> {
         });
         let busy = |_| Response::text(429, "Too many logins at once. Try again.");
         let _permit = sessions.logins.try_acquire().map_err(busy)?;
-        let viewer = Viewer::new(Some(credentials.clone()), request.peer);
+        let viewer = Viewer::new(Some(credentials.clone()), request);
         match self.connect(&viewer, cluster::READING).client.brokers("login").await {
             Ok(_) => {}
             // The broker's text names the mechanism, which would reveal whether the user exists.
