@@ -143,19 +143,19 @@ impl QuorumChecks {
         let _ = self.granted.send((voter, candidacy.clone()));
     }
 
-    /// A fetch confirms all records before its offset.
-    pub fn fetches(&self, follower: HostId, position: &FetchPartition) {
+    /// A fetch confirms all records before its offset. Returns whether a controller has not flushed them.
+    pub fn is_premature(&self, follower: HostId, position: &FetchPartition) -> bool {
         let offset = position.fetch_offset;
-        if !controllers::all().contains(&follower) || self.seen().fetch_offsets.insert(follower, offset) == Some(offset)
-        {
-            return;
-        }
-        let flushed = Flushed::of(follower);
-        // A later leader may have truncated the log while the request was waiting to be sent.
-        if flushed.end < offset && flushed.state.leader_epoch <= position.current_leader_epoch {
-            let end = flushed.end;
+        let is_new = self.seen().fetch_offsets.insert(follower, offset) != Some(offset);
+        is_new && controllers::all().contains(&follower) && Flushed::of(follower).end < offset
+    }
+
+    /// A premature fetch does no harm only if it was waiting to be sent while the log was truncated. Then the leader does
+    /// not accept it.
+    pub fn answers_premature(&self, follower: HostId, data: &PartitionData) {
+        if data.diverging_epoch.end_offset < 0 && data.snapshot_id.end_offset < 0 {
             self.history.wrong(format_args!(
-                "{follower} confirms metadata up to {offset}, but has flushed it up to {end}"
+                "{follower} has confirmed metadata before it had flushed it"
             ));
         }
     }
@@ -194,7 +194,9 @@ impl QuorumChecks {
                     wrong(&format!("and has replaced the committed record {}", header.base_offset));
                 }
                 Some(_) => {}
-                None => drop(leadership.uncommitted.insert(header.base_offset, sent)),
+                None => {
+                    leadership.uncommitted.insert(header.base_offset, sent);
+                }
             }
         }
         let committed = data.high_watermark;

@@ -8,8 +8,9 @@ use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system::simulated::net;
 use ottla_base::system::simulated::net::host_at;
+use ottla_base::types::LeaderEpoch;
 use ottla_schema::Message;
-use ottla_schema::fetch_request::{FetchPartition, FetchRequest};
+use ottla_schema::fetch_request::FetchRequest;
 use ottla_schema::fetch_response::FetchResponse;
 use ottla_schema::vote_request::{PartitionData as Candidacy, VoteRequest};
 use ottla_schema::vote_response::VoteResponse;
@@ -21,7 +22,7 @@ use std::sync::{Arc, Mutex};
 /// A request that waits for its response.
 enum Asked {
     Vote(Candidacy),
-    Fetch(FetchPartition),
+    Fetch { epoch: LeaderEpoch, is_premature: bool },
 }
 
 struct Wiretap {
@@ -76,10 +77,15 @@ impl Wiretap {
             FetchRequest::KEY => {
                 let mut request: FetchRequest = read_request(frame, prefix.version);
                 let position = request.topics.remove(0).partitions.remove(0);
-                self.checks.fetches(sender, &position);
-                Asked::Fetch(position)
+                Asked::Fetch {
+                    epoch: position.current_leader_epoch,
+                    is_premature: self.checks.is_premature(sender, &position),
+                }
             }
-            _ => return drop(self.asked.remove(&from)),
+            _ => {
+                self.asked.remove(&from);
+                return;
+            }
         };
         self.asked.insert(from, (asked, prefix.version));
     }
@@ -94,11 +100,14 @@ impl Wiretap {
                     self.checks.votes(sender, &candidacy);
                 }
             }
-            Some((Asked::Fetch(position), version)) => {
+            Some((Asked::Fetch { epoch, is_premature }, version)) => {
                 let response: FetchResponse = read_response(frame, version);
                 let mut all = response.responses.iter().flat_map(|topic| &topic.partitions);
                 if let Some(data) = all.find(|data| data.error_code == 0) {
-                    self.checks.leads(sender, position.current_leader_epoch, data);
+                    self.checks.leads(sender, epoch, data);
+                    if is_premature {
+                        self.checks.answers_premature(host_at(to.ip()), data);
+                    }
                 }
             }
             None => {}
