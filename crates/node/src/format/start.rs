@@ -73,7 +73,7 @@ fn format_all(
 ) -> Result<String, FormatError> {
     let names = found.empty.join(", ");
     // Only a node that is a cluster by itself may choose the cluster id.
-    let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1;
+    let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1 || joins(config);
     if !(config.roles.broker && config.roles.controller) || has_other_controllers {
         return Err(FormatError(format!(
             "No readable meta.properties files found. No `meta.properties` found in {names} (have you run `ottla storage \
@@ -89,6 +89,11 @@ fn format_all(
     plan.add_credentials(users)?;
     folders::format_folders(&plan, world, &mut |_| ())?;
     Ok(format!("Formatted {names} for a new cluster {}", plan.cluster_id))
+}
+
+/// Whether the node is to join the controller at its bootstrap address. Without auto join, that address may be its own.
+fn joins(config: &BrokerConfig) -> bool {
+    !config.bootstrap_servers.is_empty() && config.controller_quorum_auto_join()
 }
 
 /// Whether a folder contains other data. Hidden files, `lost+found` and the remains of an interrupted formatting do not
@@ -191,6 +196,16 @@ mod tests {
         assert_eq!(run(&[], &[&data]), Ok(None));
         fs::create_dir_all(folder.path().join("mount/lost+found")).expect("a folder");
         assert!(run(&[], &[&folder.path().join("mount")]).is_ok());
+    }
+
+    #[test]
+    fn a_node_that_is_to_join_a_controller_does_not_begin_a_cluster() {
+        let folder = Scratch::make().unwrap();
+        let lines = [
+            ("controller.quorum.bootstrap.servers", "other:9093"),
+            ("controller.quorum.auto.join.enable", "true"),
+        ];
+        assert!(run(&lines, &[folder.path()]).is_err_and(|line| line.contains("storage format")));
     }
 
     #[test]

@@ -118,11 +118,7 @@ impl MetadataStore {
     pub fn open(place: LogLocation, settings: StoreSettings, now: Timestamp) -> Result<Opened, StoreError> {
         let conflict = place.folder.join(snapshots::CONFLICT);
         if let Ok(reason) = std::fs::read_to_string(&conflict) {
-            return Err(StoreError::of(format!(
-                "{reason}. That controller has probably lost records. Give it a copy of this log, or give up the records \
-                 here; then delete {}",
-                conflict.display()
-            )));
+            return Err(StoreError::of(format!("{reason}; then delete {}", conflict.display())));
         }
         let loaded = Loaded::open(place, settings, now)?;
         let state = snapshots::read_quorum_state(loaded.files.folder())?;

@@ -247,7 +247,7 @@ impl Shared {
                 drop(core);
                 // The node ends now, so it does no harm that this blocks.
                 if self.config.roles.controller {
-                    self.store.note_conflict(&fatal.to_string());
+                    self.store.note_conflict(&format!("{fatal}. {}", fatal.advice()));
                 }
                 self.fail(StoreError::new("the metadata log cannot go on", fatal));
             }

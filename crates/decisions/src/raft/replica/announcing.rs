@@ -3,13 +3,13 @@
 //! Followers fetch from the leader, so without these requests they would learn both only after a timeout.
 
 use crate::raft::observers::ReplicaKey;
-use crate::raft::replica::Replica;
 use crate::raft::replica::calls::Lane;
 use crate::raft::replica::messages::{
     LeaderHint, Request, Response, convert_endpoints, hint_in, metadata_topic, name_leader, only_partition,
 };
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::voters::{Voters, address_on, stands_for};
+use crate::raft::replica::{Fatal, Replica};
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_schema::begin_quorum_epoch_request::{self as begin, BeginQuorumEpochRequest};
 use ottla_schema::begin_quorum_epoch_response::BeginQuorumEpochResponse;
@@ -78,6 +78,28 @@ impl Replica {
             && let Some(follower) = leading.followers.get_mut(&voter)
         {
             follower.announce_at = again_at;
+        }
+    }
+
+    /// Fails if this node has lost its disk and was formatted with `--standalone` again. It would serve clients as an
+    /// empty cluster, and with a high enough epoch it would depose the real leader.
+    pub(super) fn check_same_quorum(&self, request: &Request) -> Result<(), Fatal> {
+        let Request::BeginQuorumEpoch(request) = request else {
+            return Ok(());
+        };
+        let is_to_this_node =
+            request.voter_id == self.id() && request.cluster_id.as_ref() == Some(&self.settings.asker.cluster_id);
+        let is_to_other_disk = |claim: &&begin::PartitionData| {
+            claim.leader_id != self.id()
+                && self
+                    .check_addressee((request.voter_id, claim.voter_directory_id))
+                    .is_err()
+        };
+        match only_partition!(request).filter(is_to_other_disk) {
+            Some(claim) if is_to_this_node && self.is_only_voter() => Err(Fatal::SecondCluster {
+                leader: claim.leader_id,
+            }),
+            _ => Ok(()),
         }
     }
 

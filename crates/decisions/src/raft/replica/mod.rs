@@ -182,7 +182,10 @@ impl Replica {
                 ticket,
                 listener,
                 request,
-            } => self.requested(ticket, &listener, &request),
+            } => {
+                self.check_same_quorum(&request)?;
+                self.requested(ticket, &listener, &request);
+            }
             Event::Response(id, result) => match (self.end_call(id), result) {
                 (Some(call), Ok(response)) => self.answered(&call, &response)?,
                 (Some(call), Err(failure)) => self.unanswered(&call, failure),

@@ -244,13 +244,29 @@ pub struct KnownLeader {
     pub address: Option<Address>,
 }
 
-/// The leader demands something that would remove committed records. The node must stop.
+/// A leader contradicts committed records. The node must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fatal {
     /// The leader's log diverges from the local one below the committed offset.
     Truncation { to: Offset, committed: Offset },
     /// The leader offers a snapshot that ends below the committed offset.
     Snapshot { end: Offset, committed: Offset },
+    /// This node is the only voter in its own log, but another leader knows it as a voter with an earlier disk.
+    SecondCluster { leader: NodeId },
+}
+
+impl Fatal {
+    /// What an operator has to do before this controller may start again.
+    pub fn advice(self) -> &'static str {
+        match self {
+            Fatal::Truncation { .. } | Fatal::Snapshot { .. } => {
+                "That controller has probably lost records. Give it a copy of this log, or give up the records here"
+            }
+            Fatal::SecondCluster { .. } => {
+                "Empty the log dirs of this node, and format them with --no-initial-controllers"
+            }
+        }
+    }
 }
 
 impl fmt::Display for Fatal {
@@ -258,6 +274,12 @@ impl fmt::Display for Fatal {
         let (what, to, committed) = match self {
             Fatal::Truncation { to, committed } => ("the log cut at", to, committed),
             Fatal::Snapshot { end, committed } => ("a snapshot taken in that ends at", end, committed),
+            Fatal::SecondCluster { leader } => {
+                return write!(
+                    f,
+                    "this node was formatted as the only controller, but node {leader} leads a cluster with the same id"
+                );
+            }
         };
         write!(
             f,

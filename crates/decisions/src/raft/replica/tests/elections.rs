@@ -4,9 +4,9 @@ use super::messages::*;
 use super::node::{Node, disk_with};
 use super::*;
 use crate::raft::quorum_state::QuorumState;
-use crate::raft::replica::{Event, Failure, KnownLeader, Leadership, RoleName, Write};
+use crate::raft::replica::{Event, Failure, Fatal, KnownLeader, Leadership, Request, RoleName, Ticket, Write};
 use ottla_base::record::control::leader_change;
-use ottla_base::types::ErrorCode;
+use ottla_base::types::{ErrorCode, Uuid};
 
 #[test]
 fn the_only_voter_leads_at_once_in_the_next_epoch() {
@@ -18,6 +18,27 @@ fn the_only_voter_leads_at_once_in_the_next_epoch() {
     node.append();
     assert_eq!(node.applied, 2);
     assert_eq!(node.restart().leadership, Some(Leadership::Local(2)));
+}
+
+#[test]
+fn the_only_voter_ends_if_another_leader_knows_it_with_an_earlier_disk() {
+    for (directory, is_fatal) in [(Uuid([99; 16]), true), (Uuid::ZERO, false)] {
+        let mut node = Node::start(settings(0, &[0]), disk_with(&[]));
+        let mut request = begin(1, 7);
+        if let Request::BeginQuorumEpoch(begin) = &mut request {
+            begin.topics[0].partitions[0].voter_directory_id = directory;
+        }
+        let (ticket, listener) = (Ticket(1), LISTENER.into());
+        let stepped = node.replica.step(
+            node.time(),
+            Event::Request {
+                ticket,
+                listener,
+                request,
+            },
+        );
+        assert_eq!(stepped.err(), is_fatal.then_some(Fatal::SecondCluster { leader: 1 }));
+    }
 }
 
 #[test]
