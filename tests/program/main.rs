@@ -22,6 +22,7 @@ mod local_cluster;
 mod logins;
 mod members;
 mod memory;
+mod metadata_dir;
 mod monitoring;
 mod observer;
 mod page;

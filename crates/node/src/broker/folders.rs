@@ -9,7 +9,7 @@ use ottla_base::types::{Timestamp, Uuid};
 use ottla_decisions::metadata::Broker;
 use ottla_disk::log::FilePool;
 use ottla_disk::log::{LogDirs, LogLocation};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tracing::error;
 
@@ -21,6 +21,8 @@ pub struct Folders {
     pub dirs: Arc<LogDirs>,
     /// The log dir that contains the metadata log.
     pub metadata: PathBuf,
+    /// The lock and the identity of that dir, if it is not one of `log.dirs`.
+    separate: Option<LogDirs>,
     /// The cluster id from `meta.properties`.
     pub cluster_id: CompactString,
 }
@@ -36,15 +38,19 @@ impl Folders {
     pub fn open(config: &BrokerConfig, open_files: usize, now: Timestamp) -> Result<Folders, Failure> {
         let paths: Vec<PathBuf> = config.log_dirs().iter().map(|path| absolute(path)).collect();
         let metadata = absolute(config.metadata_log_dir());
-        let lock = || {
+        let lock = |paths: &[PathBuf]| {
             let pool = FilePool::new(open_files);
-            LogDirs::lock(&paths, pool, Box::new(random)).map_err(|error| error.to_string())
+            LogDirs::lock(paths, pool, Box::new(random)).map_err(|error| error.to_string())
         };
         // Lock the log dirs first, so that a log dir in use is never formatted.
-        drop(lock()?);
+        drop(lock(&paths)?);
         prepare(config, now)?;
+        check_metadata_place(&paths, &metadata)?;
         // The log dirs are opened again, because formatting may have created their `meta.properties`.
-        let dirs = lock()?;
+        let dirs = lock(&paths)?;
+        let separate = (!paths.contains(&metadata))
+            .then(|| lock(std::slice::from_ref(&metadata)))
+            .transpose()?;
         for dir in dirs.dirs() {
             let Some(why) = dir.why_unusable() else { continue };
             if dir.path() == metadata {
@@ -58,6 +64,7 @@ impl Folders {
         Ok(Folders {
             dirs: Arc::new(dirs),
             metadata,
+            separate,
             cluster_id,
         })
     }
@@ -78,7 +85,8 @@ impl Folders {
 
     /// The id of the directory that holds the metadata log.
     pub fn metadata_id(&self) -> Uuid {
-        let holds = self.dirs.dirs().iter().find(|dir| dir.path() == self.metadata);
+        let dirs = self.separate.as_ref().unwrap_or(&self.dirs);
+        let holds = dirs.dirs().iter().find(|dir| dir.path() == self.metadata);
         holds.and_then(|dir| dir.id()).unwrap_or(Uuid::ZERO)
     }
 
@@ -103,6 +111,25 @@ impl Folders {
         } else {
             crashed.map_or(-1, |broker| broker.epoch)
         }
+    }
+}
+
+/// Fails if the metadata log is in another log dir than the configuration says, for example because `log.dirs` has a new
+/// order. The node would begin with an empty log, and take all its partitions for strays.
+fn check_metadata_place(log_dirs: &[PathBuf], metadata: &Path) -> Result<(), Failure> {
+    // A log dir may have several names.
+    let real = |dir: &Path| dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let others = log_dirs.iter().filter(|dir| real(dir) != real(metadata));
+    match others
+        .map(|dir| dir.join(format!("{METADATA_TOPIC}-0")))
+        .find(|log| log.exists())
+    {
+        Some(log) => Err(format!(
+            "Found unexpected metadata location in data directory `{}` (the configured metadata directory is {}).",
+            log.display(),
+            metadata.display()
+        )),
+        None => Ok(()),
     }
 }
 

@@ -1,0 +1,27 @@
+//! Where a node looks for its metadata log.
+
+use crate::support::{Start, TestFolder, roles};
+
+#[test]
+fn a_node_does_not_start_if_the_order_of_its_log_dirs_has_changed() {
+    let folder = TestFolder::make();
+    let [one, two] = ["one", "two"].map(|name| folder.join(name).display().to_string());
+    let start = |dirs: String| Start::on(folder.path()).set("log.dirs", &dirs);
+    assert!(start(format!("{one},{two}")).start().stop().0);
+    let refused = start(format!("{two},{one}")).try_start().err();
+    assert!(refused.is_some_and(|said| said.contains("Found unexpected metadata location")));
+}
+
+/// The controller is a voter only if it finds the id of that dir. It names a second controller, because the only one
+/// would take any id for its own.
+#[test]
+fn a_controller_has_the_directory_id_of_a_separate_metadata_dir() {
+    let folder = TestFolder::make();
+    roles::format(folder.path(), 100, roles::CLUSTER, &["controller", "data"]);
+    let [metadata, data] = ["controller", "data"].map(|name| folder.join(name).display().to_string());
+    let start = roles::controller(folder.path())
+        .set("controller.quorum.bootstrap.servers", "127.0.0.1:1,127.0.0.1:2")
+        .set("log.dirs", &data)
+        .set("metadata.log.dir", &metadata);
+    assert!(start.start().stop().0);
+}
