@@ -23,6 +23,9 @@ use tokio::time::timeout;
 const MOST_PEERS: usize = 32;
 /// After this many fetch timeouts without a leader, the node says what that means.
 const TIMEOUTS_WITHOUT_LEADER: i64 = 3;
+/// A request ends after this many request timeouts. That is more than one, so that a slow login can succeed, and the
+/// next request finds an open connection.
+const TIMEOUTS_OF_A_CALL: u32 = 3;
 
 /// Work for the task.
 pub(super) enum Outgoing {
@@ -111,7 +114,10 @@ impl Network {
     /// Sends a request, and passes the result to the state machine.
     async fn call(&self, call: CallId, to: Address, request: Request) {
         let mut peer = self.peer_for(&to);
-        let answered = exchange(&mut peer, &to, &request).await;
+        // The state machine repeats a request after one timeout. Over a slow link, downloads would pile up.
+        let longest = TIMEOUTS_OF_A_CALL * milliseconds(self.shared.config.controller_quorum_request_timeout_ms());
+        let answered = timeout(longest, exchange(&mut peer, &to, &request)).await;
+        let answered = answered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let result = self.note(to, peer, answered);
         self.shared.step_in_turn(Event::Response(call, result)).await;
     }

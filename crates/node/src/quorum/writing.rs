@@ -72,7 +72,11 @@ impl Writing {
             match timeout_at(self.next_clean, chores.recv()).await {
                 Ok(None | Some(Chore::Stop)) => break,
                 Ok(Some(chore)) => self.carry_out(chore).await?,
-                Err(_) => finish(&mut self.upkeep).await,
+                // A snapshot is still being written, and appends must not wait for it.
+                Err(_) if self.upkeep.as_ref().is_some_and(|upkeep| !upkeep.is_finished()) => {
+                    self.next_clean = Instant::now() + CLEAN_INTERVAL;
+                }
+                Err(_) => {}
             }
             self.keep_up();
         }
