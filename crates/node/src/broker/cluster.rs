@@ -42,7 +42,9 @@ pub fn join(
     let opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
-        if voters(&opened, config) != [config.node_id] {
+        // The only voter may get company before its next start.
+        let expects_others = config.controller_quorum_auto_join() || config.quorum_addresses().len() > 1;
+        if expects_others || voters(&opened, config) != [config.node_id] {
             mark.set().map_err(|error| failed(&error))?;
             warn_of_scram(config);
         }

@@ -84,21 +84,24 @@ impl Replica {
     /// Fails if this node has lost its disk and was formatted with `--standalone` again. It would serve clients as an
     /// empty cluster, and with a high enough epoch it would depose the real leader.
     pub(super) fn check_same_quorum(&self, request: &Request) -> Result<(), Fatal> {
-        let Request::BeginQuorumEpoch(request) = request else {
-            return Ok(());
+        let (cluster_id, voter_id, named) = match request {
+            Request::BeginQuorumEpoch(begin) => {
+                let named = only_partition!(begin).map(|claim| (claim.leader_id, claim.voter_directory_id));
+                (&begin.cluster_id, begin.voter_id, named)
+            }
+            Request::Vote(vote) => {
+                let named = only_partition!(vote).map(|claim| (claim.replica_id, claim.voter_directory_id));
+                (&vote.cluster_id, vote.voter_id, named)
+            }
+            _ => return Ok(()),
         };
-        let is_to_this_node =
-            request.voter_id == self.id() && request.cluster_id.as_ref() == Some(&self.settings.asker.cluster_id);
-        let is_to_other_disk = |claim: &&begin::PartitionData| {
-            claim.leader_id != self.id()
-                && self
-                    .check_addressee((request.voter_id, claim.voter_directory_id))
-                    .is_err()
-        };
-        match only_partition!(request).filter(is_to_other_disk) {
-            Some(claim) if is_to_this_node && self.is_only_voter() => Err(Fatal::SecondCluster {
-                leader: claim.leader_id,
-            }),
+        // No message must be able to end a node that is meant to be alone.
+        let expects_others = self.settings.auto_join || self.settings.servers.len() > 1;
+        let is_to_this_node = voter_id == self.id() && cluster_id.as_ref() == Some(&self.settings.asker.cluster_id);
+        match named.filter(|_| expects_others && is_to_this_node && self.is_only_voter()) {
+            Some((other, directory)) if other != self.id() && self.check_addressee((voter_id, directory)).is_err() => {
+                Err(Fatal::SecondCluster { other })
+            }
             _ => Ok(()),
         }
     }

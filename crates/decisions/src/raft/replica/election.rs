@@ -18,8 +18,8 @@ use ottla_schema::vote_response::VoteResponse;
 use ottla_schema::voters_record::Voter;
 use std::collections::BTreeMap;
 
-/// How far the epoch of a request may be ahead. One request with the last epoch would otherwise prevent all further
-/// elections. A node that really is so far behind learns the epoch from a response.
+/// How far the epoch of a request may be ahead. One faulty request with the last epoch would otherwise prevent all
+/// further elections. A node that really is so far behind learns the epoch from a response.
 const LARGEST_EPOCH_STEP: LeaderEpoch = 1_000_000;
 
 /// The answers of the voters in one election: `true` if the vote was granted.

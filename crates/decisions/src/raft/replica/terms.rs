@@ -251,8 +251,8 @@ pub enum Fatal {
     Truncation { to: Offset, committed: Offset },
     /// The leader offers a snapshot that ends below the committed offset.
     Snapshot { end: Offset, committed: Offset },
-    /// This node is the only voter in its own log, but another leader knows it as a voter with an earlier disk.
-    SecondCluster { leader: NodeId },
+    /// This node is the only voter in its own log, but another controller knows it as a voter with an earlier disk.
+    SecondCluster { other: NodeId },
 }
 
 impl Fatal {
@@ -274,10 +274,10 @@ impl fmt::Display for Fatal {
         let (what, to, committed) = match self {
             Fatal::Truncation { to, committed } => ("the log cut at", to, committed),
             Fatal::Snapshot { end, committed } => ("a snapshot taken in that ends at", end, committed),
-            Fatal::SecondCluster { leader } => {
+            Fatal::SecondCluster { other } => {
                 return write!(
                     f,
-                    "this node was formatted as the only controller, but node {leader} leads a cluster with the same id"
+                    "this node was formatted as the only controller, but controller {other} has a cluster with the same id"
                 );
             }
         };

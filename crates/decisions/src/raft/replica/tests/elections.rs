@@ -22,8 +22,15 @@ fn the_only_voter_leads_at_once_in_the_next_epoch() {
 
 #[test]
 fn the_only_voter_ends_if_another_leader_knows_it_with_an_earlier_disk() {
-    for (directory, is_fatal) in [(Uuid([99; 16]), true), (Uuid::ZERO, false)] {
-        let mut node = Node::start(settings(0, &[0]), disk_with(&[]));
+    let earlier = Uuid([99; 16]);
+    for (directory, auto_join, is_fatal) in [
+        (earlier, true, true),
+        (Uuid::ZERO, true, false),
+        (earlier, false, false),
+    ] {
+        let mut settings = settings(0, &[0]);
+        settings.auto_join = auto_join;
+        let mut node = Node::start(settings, disk_with(&[]));
         let mut request = begin(1, 7);
         if let Request::BeginQuorumEpoch(begin) = &mut request {
             begin.topics[0].partitions[0].voter_directory_id = directory;
@@ -37,7 +44,7 @@ fn the_only_voter_ends_if_another_leader_knows_it_with_an_earlier_disk() {
                 request,
             },
         );
-        assert_eq!(stepped.err(), is_fatal.then_some(Fatal::SecondCluster { leader: 1 }));
+        assert_eq!(stepped.err(), is_fatal.then_some(Fatal::SecondCluster { other: 1 }));
     }
 }
 
