@@ -25,7 +25,7 @@ const RULES: [&str; 10] = [
     "CopyDoubtful",
 ];
 /// The same for `Focus::Quorum`. The quorum's own simulation in `ottla-decisions` covers its other rules, too.
-const RULES_OF_QUORUM: [&str; 14] = [
+const RULES_OF_QUORUM: [&str; 8] = [
     "NeedMajority",
     "VoteOnce",
     "RememberVotes",
@@ -33,13 +33,7 @@ const RULES_OF_QUORUM: [&str; 14] = [
     "FlushQuorumState",
     "FlushAtStart",
     "FlushBeforeFetching",
-    "FlushBeforeCounting",
-    "CompareEpochsInFetches",
     "CheckDirectoryIds",
-    "CommitOwnEpoch",
-    "OneVoterChangeAtATime",
-    "CommitBeforeVoterChange",
-    "TruncateVoterSets",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
 const RULES_OF_STORIES: [(&str, &str); 5] = [
