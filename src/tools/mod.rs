@@ -59,13 +59,13 @@ mod verifiable_producer;
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
+use ottla_base::system::complain;
+pub use ottla_base::system::say;
 use ottla_base::config::Properties;
 use ottla_base::config::voters::Address;
 use ottla_base::system;
-use ottla_base::system::complain;
-pub use ottla_base::system::say;
-use ottla_remote::client::Client;
 use ottla_remote::client::settings::ClientSettings;
+use ottla_remote::client::{Client, trouble};
 use std::fmt::Display;
 use std::io;
 use std::io::Write;
@@ -140,6 +140,7 @@ impl Tool {
 
     /// Runs the tool. All output is written when this returns.
     pub fn run(&self, arguments: Vec<String>) -> ExitCode {
+        trouble::report_to(|line| complain(format_args!("ottla: warning: {line}")));
         run_to_end((self.run)(arguments))
     }
 }

@@ -36,6 +36,7 @@ mod start_up;
 mod throttling;
 mod tls;
 mod tokens;
+mod tool_connections;
 mod transactions;
 
 #[allow(dead_code, reason = "other tests need more of it")]

@@ -26,6 +26,16 @@ fn tool(name: &str, port: u16, words: &[&str]) -> Command {
     command
 }
 
+/// Checks that a producer has succeeded and lost no record. It may have warned about a broker that was down or slow.
+#[track_caller]
+fn assert_delivered(sent: &std::process::Output) {
+    let errors = String::from_utf8_lossy(&sent.stderr);
+    let only_warned = errors
+        .lines()
+        .all(|line| line.starts_with("ottla: warning: cannot connect"));
+    assert!(sent.status.success() && only_warned, "{sent:?}");
+}
+
 #[test]
 fn killing_a_broker_causes_no_lost_or_duplicate_records() {
     const ROUNDS: usize = 4;
@@ -48,7 +58,7 @@ fn killing_a_broker_causes_no_lost_or_duplicate_records() {
     }
     drop(input);
     let sent = producer.wait_with_output().unwrap();
-    assert!(sent.status.success() && sent.stderr.is_empty(), "{sent:?}");
+    assert_delivered(&sent);
     let all = (ROUNDS * LINES).to_string();
     let from_beginning = ["--partition", "0", "--offset", "earliest", "--max-messages", &all];
     let read = tool("console-consumer", port, &from_beginning).output().unwrap();
@@ -147,7 +157,7 @@ fn clients_keep_working_after_their_only_bootstrap_server_is_killed() {
     drop(input);
     let read = lines.next().map(|line| line.unwrap());
     let sent = producer.wait_with_output().unwrap();
-    assert!(sent.status.success() && sent.stderr.is_empty(), "{sent:?}");
+    assert_delivered(&sent);
     assert_eq!(read.as_deref(), Some("after"));
     consumer.kill().unwrap();
     consumer.wait().unwrap();
@@ -171,7 +181,7 @@ fn a_producer_finds_a_broker_that_comes_back_with_another_address() {
     writeln!(input, "after").unwrap();
     drop(input);
     let sent = producer.wait_with_output().unwrap();
-    assert!(sent.status.success() && sent.stderr.is_empty(), "{sent:?}");
+    assert_delivered(&sent);
     assert_eq!(lines.next().unwrap().unwrap(), "after");
     assert!(consumer.wait().unwrap().success());
 }

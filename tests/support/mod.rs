@@ -7,6 +7,7 @@ pub mod log;
 pub mod provider;
 pub mod random;
 pub mod roles;
+pub mod tool;
 pub mod transactional;
 pub mod users;
 

@@ -11,10 +11,12 @@ use crate::tools::console_producer::lines::Lines;
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
 use crate::tools::thrown::exception;
-use crate::tools::{ended, log_error, properties, say};
+use crate::tools::{complain, ended, log_error, properties, say};
 use ottla_base::config::Properties;
+use ottla_base::error_code::ErrorCode;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
+use ottla_remote::client::Client;
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::producer::settings::ProducerSettings;
 use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
@@ -71,6 +73,9 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         BufReader::with_capacity(BUFFER, io::stdin()),
         settings.max_request_size.saturating_add(MARGIN),
     );
+    if io::stdin().is_terminal() {
+        system::spawn(check_connection(Client::new(settings.client.clone())));
+    }
     let is_sync = options.has("sync");
     // With `--sync`, the callback leaves a failure here for `send_all`. Otherwise it logs each lost record itself.
     let last_failure = Arc::new(Mutex::new(None));
@@ -89,6 +94,17 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let ended = send_all(lines, &form, topic, &producer, is_sync.then_some(&last_failure)).await;
     producer.flush().await;
     ended
+}
+
+/// Connects once, so that a person learns of a wrong address before typing. The producer connects only for a record.
+async fn check_connection(mut client: Client) {
+    match client.brokers("listNodes").await {
+        // The client has already said why it gets no answer.
+        Err(failure) if failure.code != ErrorCode::RequestTimedOut => {
+            complain(format_args!("ottla: warning: {failure}"))
+        }
+        _ => {}
+    }
 }
 
 /// Sends each line as a record. With `last_failure` (`--sync`), waits for each record and stops at the first failure.

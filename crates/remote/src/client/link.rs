@@ -1,6 +1,7 @@
 //! A connection to one broker, with the request versions that the broker supports.
 
 use crate::client::settings::ClientSettings;
+use crate::client::trouble::{Step, watch};
 use crate::peers::connection::Connection;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -26,14 +27,17 @@ impl Link {
         } else {
             &settings.security
         };
-        let mut connection =
-            Connection::open(address, security, &settings.client_id, settings.connect_patience).await?;
-        if let Some(login) = &settings.login {
-            login
-                .prove(&mut connection, &address.host, settings.connect_patience)
-                .await?;
-        }
-        let serves = connection.versions(settings.request_patience).await?.api_keys;
+        let connecting = Connection::open(address, security, &settings.client_id, settings.connect_patience);
+        let mut connection = watch(Step::Connect, address, settings, connecting).await?;
+        let greeting = async {
+            if let Some(login) = &settings.login {
+                login
+                    .prove(&mut connection, &address.host, settings.connect_patience)
+                    .await?;
+            }
+            connection.versions(settings.request_patience).await
+        };
+        let serves = watch(Step::Greet, address, settings, greeting).await?.api_keys;
         Ok(Link {
             connection,
             serves,

@@ -12,10 +12,12 @@ pub mod partitions;
 pub mod producer;
 mod properties;
 pub mod settings;
+pub mod trouble;
 
 use crate::client::failure::Failure;
 use crate::client::link::Link;
 use crate::client::settings::ClientSettings;
+use crate::client::trouble::Step;
 use compact_str::CompactString;
 use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
@@ -319,7 +321,11 @@ impl Client {
             Some(index) => self.open.swap_remove(index).1,
             None => Link::open(address, &self.settings).await?,
         };
-        let answer = link.ask_up_to(last, request).await.transpose()?;
+        let asking = async { link.ask_up_to(last, request).await.transpose() };
+        let answer = match known {
+            Some(_) => asking.await?,
+            None => trouble::watch(Step::FirstRequest, address, &self.settings, asking).await?,
+        };
         self.open.push((address.clone(), link));
         Ok(answer)
     }

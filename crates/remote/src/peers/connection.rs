@@ -16,6 +16,7 @@ use ottla_base::tls::{Security, Stream};
 use ottla_schema::Message;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::api_versions_response::ApiVersionsResponse;
+use std::fmt;
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -41,6 +42,41 @@ pub(super) enum Unsent {
     Discarded,
 }
 
+/// Error for a server that answers in another protocol than Kafka's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OtherProtocol {
+    Tls,
+    Http,
+}
+
+impl OtherProtocol {
+    /// Recognizes the first bytes of a TLS alert or of an HTTP response. As the size of a frame they would mean more than
+    /// 300 MB, which the first response on a connection never has.
+    fn beginning_with(bytes: [u8; 4]) -> Option<OtherProtocol> {
+        match &bytes {
+            [0x15, 0x03, ..] => Some(OtherProtocol::Tls),
+            b"HTTP" => Some(OtherProtocol::Http),
+            _ => None,
+        }
+    }
+
+    /// The protocol that caused this error, if one did.
+    pub fn of(error: &io::Error) -> Option<OtherProtocol> {
+        error.get_ref()?.downcast_ref().copied()
+    }
+}
+
+impl fmt::Display for OtherProtocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            OtherProtocol::Tls => "the other side expects TLS",
+            OtherProtocol::Http => "the other side is a web server, not a broker",
+        })
+    }
+}
+
+impl std::error::Error for OtherProtocol {}
+
 /// A connection on which this process sends requests. After an error it must not be used again, because a response may
 /// still be in flight.
 pub struct Connection {
@@ -49,6 +85,8 @@ pub struct Connection {
     arrived: BytesMut,
     client_id: CompactString,
     next_correlation: i32,
+    /// Whether the other side has not yet sent a frame.
+    is_new: bool,
     /// When the connection should be replaced because its login is about to expire (KIP-368). `None` if it never does.
     until: Option<Instant>,
 }
@@ -86,6 +124,7 @@ impl Connection {
             arrived: BytesMut::new(),
             client_id: client_id.into(),
             next_correlation: 0,
+            is_new: true,
             until: None,
         })
     }
@@ -162,6 +201,9 @@ impl Connection {
     async fn next_frame(&mut self, patience: Duration) -> io::Result<Bytes> {
         let whole = loop {
             if let Some(size) = self.arrived.first_chunk::<4>() {
+                if let Some(protocol) = OtherProtocol::beginning_with(*size).filter(|_| self.is_new) {
+                    return Err(invalid(protocol));
+                }
                 match u32::from_be_bytes(*size) {
                     claimed if claimed > LARGEST_ANSWER => {
                         return Err(invalid(format!("an answer of {claimed} bytes")));
@@ -177,6 +219,7 @@ impl Connection {
             let room = missing.min(self.arrived.len().max(SMALL_ANSWER));
             self.read_some(room, patience).await?;
         }
+        self.is_new = false;
         let mut frame = self.arrived.split_to(whole);
         frame.advance(4);
         Ok(frame.freeze())

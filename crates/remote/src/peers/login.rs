@@ -224,6 +224,11 @@ impl Login {
             mechanism: mechanism.into(),
         };
         let answer: SaslHandshakeResponse = connection.call(&named, HANDSHAKE, patience).await?;
+        if answer.error_code == ErrorCode::IllegalSaslState.code() {
+            return Err(denied(
+                "the listener does not use SASL; check security.protocol".to_owned(),
+            ));
+        }
         if answer.error_code != 0 {
             let offered = answer.mechanisms.join(", ");
             return Err(denied(format!(

@@ -1,0 +1,152 @@
+//! A tool that cannot connect says why, and keeps trying.
+
+use crate::support::certificates::Authority;
+use crate::support::{Start, TestFolder, tool, users};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::process::{Child, Stdio};
+
+const LIST: &str = "topics --list";
+
+/// A tool that runs in the background, with a record on its input. It is killed when it is dropped.
+struct Trying(Child);
+
+impl Trying {
+    fn start(line: &str, server: &str) -> Trying {
+        let mut command = tool::command(&format!("{line} --bootstrap-server {server}"));
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        child.stdin.take().unwrap().write_all(b"record\n").unwrap();
+        Trying(child)
+    }
+
+    /// Reads warnings until one contains `expected`. On a busy machine, one about a slow answer may come first.
+    #[track_caller]
+    fn warns(&mut self, expected: &str) {
+        let lines = BufReader::new(self.0.stderr.as_mut().unwrap()).lines();
+        let mut seen = Vec::new();
+        for line in lines.map_while(Result::ok) {
+            if line.contains(expected) {
+                return assert!(line.ends_with("Still trying."), "{line}");
+            }
+            seen.push(line);
+        }
+        panic!("no warning with {expected:?}: {seen:?}");
+    }
+}
+
+impl Drop for Trying {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn at(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+/// Returns a socket that keeps its port from being reused, and an address with that port at which no server listens.
+fn unused() -> (TcpListener, String) {
+    let reserved = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("127.0.0.77:{}", reserved.local_addr().unwrap().port());
+    (reserved, address)
+}
+
+#[test]
+fn tools_report_a_refused_connection_and_succeed_when_the_broker_appears() {
+    let (folder, (_reserved, address)) = (TestFolder::make(), unused());
+    let lines = [
+        LIST,
+        "console-producer --topic t",
+        "console-consumer --topic t --from-beginning --max-messages 1",
+    ];
+    let mut tools = lines.map(|line| Trying::start(line, &address));
+    let expected = format!("cannot connect to {address}: connection refused");
+    tools.iter_mut().for_each(|tool| tool.warns(&expected));
+    let _broker = Start::on(folder.path())
+        .set("listeners", &format!("PLAINTEXT://{address}"))
+        .begin();
+    for (tool, line) in tools.iter_mut().zip(lines) {
+        assert!(tool.0.wait().unwrap().success(), "{line}");
+    }
+}
+
+#[test]
+fn on_a_terminal_the_producer_reports_a_wrong_address_before_the_first_line() {
+    let (_reserved, address) = unused();
+    let mut command = tool::on_a_terminal(&format!("console-producer --topic t --bootstrap-server {address}"));
+    let mut tool = Trying(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(tool.0.stdout.take().unwrap())
+        .lines()
+        .map_while(Result::ok);
+    assert!(lines.any(|line| line.contains("connection refused")));
+}
+
+#[test]
+fn a_tool_reports_that_only_one_side_uses_tls() {
+    let (folder, authority) = (TestFolder::make(), Authority::new("authority"));
+    let keystore = authority.sign("broker", &["127.0.0.1"]).save(&folder, "broker.pem");
+    let secure = authority.broker(&folder.join("secure"), &keystore).start();
+    Trying::start(LIST, &at(secure.port)).warns("the broker expects TLS");
+
+    let (plain, file) = (
+        Start::on(&folder.join("plain")).start(),
+        folder.join("client.properties"),
+    );
+    std::fs::write(&file, "security.protocol=SSL").unwrap();
+    let line = format!("{LIST} --command-config {}", file.display());
+    Trying::start(&line, &at(plain.port)).warns("does not use TLS");
+}
+
+#[test]
+fn a_tool_reports_that_only_one_side_uses_logins() {
+    let folder = TestFolder::make();
+    let secure = users::broker(&folder.join("secure")).start();
+    Trying::start(LIST, &at(secure.port)).warns("requires authentication");
+
+    let (plain, file) = (
+        Start::on(&folder.join("plain")).start(),
+        folder.join("client.properties"),
+    );
+    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=a password=b;";
+    let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}");
+    std::fs::write(&file, properties).unwrap();
+    let (file, server) = (file.display(), at(plain.port));
+    let ran = tool::run(&format!("{LIST} --command-config {file} --bootstrap-server {server}"));
+    assert!(ran.output.contains("the listener does not use SASL"), "{ran:?}");
+}
+
+#[test]
+fn a_tool_reports_a_silent_server_and_a_web_server() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    Trying::start(LIST, &silent.local_addr().unwrap().to_string()).warns("no answer");
+
+    let web = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut tool = Trying::start(LIST, &web.local_addr().unwrap().to_string());
+    std::thread::spawn(move || {
+        for mut stream in web.incoming().flatten() {
+            let _ = stream.read(&mut [0; 1000]);
+            let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
+        }
+    });
+    tool.warns("a web server");
+}
+
+#[test]
+fn a_tool_reports_an_advertised_address_that_it_cannot_reach() {
+    let (folder, (_reserved, address)) = (TestFolder::make(), unused());
+    let start = Start::on(folder.path()).set("advertised.listeners", &format!("PLAINTEXT://{address}"));
+    let broker = start.start();
+    let expected = format!("{address}, which the cluster names in advertised.listeners: connection refused");
+    let mut tools = [
+        "console-producer --topic t",
+        "console-consumer --topic t",
+        "consumer-groups --list",
+    ]
+    .map(|line| Trying::start(line, &at(broker.port)));
+    tools.iter_mut().for_each(|tool| tool.warns(&expected));
+}

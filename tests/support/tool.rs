@@ -1,0 +1,66 @@
+//! Runs the program as a tool. Command lines are split at spaces.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_ottla");
+
+/// The exit code and the output of a tool.
+#[derive(Debug)]
+pub struct Ran {
+    pub code: Option<i32>,
+    pub output: String,
+    pub errors: String,
+}
+
+pub fn command(line: &str) -> Command {
+    let mut command = Command::new(PROGRAM);
+    command.args(line.split_whitespace());
+    command
+}
+
+pub fn run(line: &str) -> Ran {
+    finish(command(line), "")
+}
+
+/// Runs a tool for the broker at this port, checks that it succeeds, and returns its output.
+#[track_caller]
+pub fn ask(port: u16, line: &str) -> String {
+    feed(port, line, "")
+}
+
+/// Like `ask`, with this standard input.
+#[track_caller]
+pub fn feed(port: u16, line: &str, input: &str) -> String {
+    let ran = finish(command(&format!("{line} --bootstrap-server 127.0.0.1:{port}")), input);
+    assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
+    ran.output
+}
+
+/// A command that runs the tool on a terminal, and copies everything that the terminal shows to standard output.
+pub fn on_a_terminal(line: &str) -> Command {
+    let mut command = Command::new("python3");
+    // The alarm ends a tool that waits for input forever, so that its test fails and does not hang.
+    command.args([
+        "-c",
+        "import pty, signal, sys; signal.alarm(120); pty.spawn(sys.argv[1:])",
+        PROGRAM,
+    ]);
+    command.args(line.split_whitespace());
+    command
+}
+
+pub fn finish(mut command: Command, input: &str) -> Ran {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the program can be run");
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    let done = child.wait_with_output().unwrap();
+    Ran {
+        code: done.status.code(),
+        output: String::from_utf8_lossy(&done.stdout).into_owned(),
+        errors: String::from_utf8_lossy(&done.stderr).into_owned(),
+    }
+}
