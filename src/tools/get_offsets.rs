@@ -5,9 +5,12 @@
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
+use crate::tools::output::Output;
 use crate::tools::topics::{all_topics, pattern};
-use crate::tools::{admin, complain, say, thrown};
+use crate::tools::{admin, complain, output, say, thrown};
+use ottla_base::json::Json;
 use ottla_base::protocol::topics::is_internal;
+use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use regex::Regex;
 use std::collections::BTreeMap;
@@ -43,7 +46,9 @@ fn said(ended: Ended) -> GetOffsetsError {
 }
 
 async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
-    let options = Options::parse(include_str!("help/get-offsets.txt"), arguments).map_err(said)?;
+    let options =
+        Options::parse_with(include_str!("help/get-offsets.txt"), &[output::OPTION], arguments).map_err(said)?;
+    let format = Output::read(&options, &[]).map_err(GetOffsetsError::Ended)?;
     options.help_or_version(PURPOSE).map_err(GetOffsetsError::Ended)?;
     options.require(&["bootstrap-server"]).map_err(GetOffsetsError::Ended)?;
     check_servers(&options).map_err(GetOffsetsError::Ended)?;
@@ -70,24 +75,43 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
         let reason = "Could not match any topic-partitions with the specified filters";
         return Err(GetOffsetsError::Said(reason.to_owned()));
     }
-    let mut found: Vec<(String, TopicPartition, i64)> = Vec::with_capacity(wanted.len());
-    for (partition, offset) in client.offsets(&wanted).await.map_err(thrown)? {
+    let offsets = client.offsets(&wanted).await.map_err(thrown)?;
+    let is_complete = offsets.values().all(Result::is_ok);
+    print(offsets, format);
+    if format == Output::Json && !is_complete {
+        return Err(GetOffsetsError::Ended(Ended::with(1)));
+    }
+    Ok(())
+}
+
+/// Prints the offsets, and a line on standard error for each partition that failed.
+fn print(offsets: BTreeMap<TopicPartition, Result<i64, Failure>>, format: Output) {
+    let mut found: Vec<(TopicPartition, i64)> = Vec::with_capacity(offsets.len());
+    for (partition, offset) in offsets {
         match offset {
             // The partition has no such offset, for example no record since that time. Nothing is printed for it.
             Ok(-1) => {}
-            Ok(offset) => found.push((partition.to_string(), partition, offset)),
+            Ok(offset) => found.push((partition, offset)),
             Err(failure) => complain(format_args!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",
                 thrown::exception(&failure)
             )),
         }
     }
+    if format == Output::Json {
+        return output::print(found.into_iter().map(|(partition, offset)| {
+            Json::of([
+                ("topic", Json::text(partition.topic)),
+                ("partition", Json::number(partition.index)),
+                ("offset", Json::number(offset)),
+            ])
+        }));
+    }
     // Sort by topic and number as one text, as Kafka's tool does: 10 comes before 2.
-    found.sort_unstable();
-    for (_, TopicPartition { topic, index }, offset) in found {
+    found.sort_by_cached_key(|(partition, _)| partition.to_string());
+    for (TopicPartition { topic, index }, offset) in found {
         say(format_args!("{topic}:{index}:{offset}"));
     }
-    Ok(())
 }
 
 fn check_servers(options: &Options) -> Result<(), Ended> {

@@ -10,6 +10,7 @@
 //!   accepted options from the help texts in `help/`.
 //! - `thrown.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
+//! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
 //! - `internal.rs` and `declared.rs` decode the records of internal topics.
 //!
 //! Calls like `client.ask("createTopics", …)` pass the name that Kafka's admin client has for the call. It only appears
@@ -43,7 +44,9 @@ mod log_dirs;
 mod metadata_quorum;
 mod numbers;
 mod options;
+mod output;
 mod producer_perf_test;
+mod progress;
 pub mod properties;
 mod reassign_partitions;
 pub mod scram_users;
@@ -59,8 +62,8 @@ mod verifiable_producer;
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
-use ottla_base::system::complain;
-pub use ottla_base::system::say;
+use crate::tools::progress::complain;
+pub use crate::tools::progress::say;
 use ottla_base::config::Properties;
 use ottla_base::config::voters::Address;
 use ottla_base::system;

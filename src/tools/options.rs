@@ -17,11 +17,20 @@ const DESCRIPTION: &str = "Description";
 /// A parsed command line.
 pub struct Options {
     help: &'static str,
+    own: &'static [OwnOption],
     declared: Vec<OptionDeclaration>,
     /// The options in the order of the command line: index in `declared`, and the value if there is one.
     given: Vec<(usize, Option<String>)>,
     /// Words that belong to no option.
     pub others: Vec<String>,
+}
+
+/// An option that Kafka's tool does not have. The help lists it below Kafka's text.
+pub struct OwnOption {
+    pub name: &'static str,
+    /// The placeholder for its value in the help. `None` if it takes no value.
+    pub value: Option<&'static str>,
+    pub about: &'static str,
 }
 
 /// An option of a tool.
@@ -49,9 +58,20 @@ impl Options {
     /// `--` belong to no option. Fails for an unknown option, a missing value, or a missing option that the help marks
     /// as required. Errors have the words of Kafka's tools.
     pub fn parse(help: &'static str, arguments: &[String]) -> Result<Options, Ended> {
+        Options::parse_with(help, &[], arguments)
+    }
+
+    /// Like `parse`, for a tool that has more options than Kafka's.
+    pub fn parse_with(help: &'static str, own: &'static [OwnOption], arguments: &[String]) -> Result<Options, Ended> {
+        let more = own.iter().map(|option| OptionDeclaration {
+            name: option.name,
+            value: option.value.map_or(Value::None, |_| Value::Required),
+            required: false,
+        });
         let mut options = Options {
             help,
-            declared: declared(help),
+            own,
+            declared: declared(help).into_iter().chain(more).collect(),
             given: Vec::new(),
             others: Vec::new(),
         };
@@ -188,7 +208,13 @@ impl Options {
     /// The exit code after the help is 1.
     pub fn help_or_version(&self, purpose: &str) -> Result<(), Ended> {
         if self.is_empty() || self.has("help") {
-            Err(self.usage(purpose))
+            let own = self.own.iter().map(|option| {
+                let value = option.value.map(|value| format!(" <{value}>")).unwrap_or_default();
+                format!("\n\nOnly in Ottla: --{}{value}  {}", option.name, option.about)
+            });
+            Err(Ended::failed(
+                self.usage(purpose).into_text() + &own.collect::<String>(),
+            ))
         } else if self.has("version") {
             Err(Ended::version())
         } else {

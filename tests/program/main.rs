@@ -37,6 +37,7 @@ mod throttling;
 mod tls;
 mod tokens;
 mod tool_connections;
+mod tool_output;
 mod transactions;
 
 #[allow(dead_code, reason = "other tests need more of it")]

@@ -47,23 +47,9 @@ pub fn singular(kind: &str) -> &str {
 
 /// Prints the configs of one entity, or of all entities of the type. Without `all`, prints only their dynamic configs.
 async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: bool) -> Result<(), ConfigsError> {
-    let names = match name {
-        Some(name) if all => vec![name.clone()],
-        Some(name) => {
-            if kind == TOPICS {
-                check_topic_name(name).map_err(mistaken)?;
-            }
-            // Check that the entity exists, so that a mistyped name is not shown as an entity without configs.
-            if !known(client, kind).await?.contains(name) {
-                let kind = singular(kind);
-                say(format_args!(
-                    "The {kind} '{name}' doesn't exist and doesn't have dynamic config."
-                ));
-                return Ok(());
-            }
-            vec![name.clone()]
-        }
-        None => known(client, kind).await?,
+    let Some(names) = selected(client, kind, name, all).await? else {
+        say(missing(kind, name));
+        return Ok(());
     };
     for name in names {
         match name.as_str() {
@@ -88,6 +74,30 @@ async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: 
         }
     }
     Ok(())
+}
+
+/// Returns the names of the entities to describe, or `None` if the entity with this name does not exist.
+pub async fn selected(
+    client: &mut Client,
+    kind: &str,
+    name: Option<&String>,
+    all: bool,
+) -> Result<Option<Vec<String>>, ConfigsError> {
+    let Some(name) = name else {
+        return known(client, kind).await.map(Some);
+    };
+    if kind == TOPICS && !all {
+        check_topic_name(name).map_err(mistaken)?;
+    }
+    // Check that the entity exists, so that a mistyped name is not shown as an entity without configs.
+    let exists = all || known(client, kind).await?.contains(name);
+    Ok(exists.then(|| vec![name.clone()]))
+}
+
+/// The message for an entity that does not exist.
+pub fn missing(kind: &str, name: Option<&String>) -> String {
+    let (kind, name) = (singular(kind), name.map_or("", String::as_str));
+    format!("The {kind} '{name}' doesn't exist and doesn't have dynamic config.")
 }
 
 /// Names of all entities of a type. The default configs for all brokers have an empty name.

@@ -6,13 +6,15 @@
 pub mod alter;
 mod describe;
 pub mod entities;
+mod json;
 mod quotas;
 mod users;
 
 use crate::tools::configs::entities::Entities;
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
-use crate::tools::{Entrance, connect};
+use crate::tools::output::Output;
+use crate::tools::{Entrance, connect, output};
 use ottla_base::error_code::ErrorCode;
 use ottla_remote::client::failure::Failure;
 
@@ -57,7 +59,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 }
 
 async fn act(arguments: &[String]) -> Result<(), ConfigsError> {
-    let options = Options::parse(include_str!("../help/configs.txt"), arguments)?;
+    let options = Options::parse_with(include_str!("../help/configs.txt"), &[output::OPTION], arguments)?;
+    let format = Output::read(&options, &["alter"])?;
     options.help_or_version(PURPOSE)?;
     let entities = Entities::read(&options)?;
     entities.check(&options).await?;
@@ -67,6 +70,8 @@ async fn act(arguments: &[String]) -> Result<(), ConfigsError> {
     let mut client = connect(&entrance, config).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
     if options.has("alter") {
         alter::run(&mut client, &options, &entities).await
+    } else if format == Output::Json {
+        json::describe(&mut client, &options, &entities).await
     } else {
         describe::run(&mut client, &options, &entities).await
     }

@@ -62,7 +62,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
 
 /// Fetches the quotas of the entities. The filter is strict: asking for a user does not return the quotas of that user
 /// combined with a client id.
-async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>, ConfigsError> {
+pub async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>, ConfigsError> {
     if entities.names.len() > entities.types.len() {
         return Err(mistaken("More entity names specified than entity types"));
     }

@@ -1,10 +1,11 @@
 //! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups.
 
 use crate::tools::consumer_groups::members::{DescribeGroupError, Group, Member};
-use crate::tools::consumer_groups::{error, failed, meant, members, thrown, wrapped};
+use crate::tools::consumer_groups::{error, failed, json, meant, members, thrown, wrapped};
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
-use crate::tools::{complain, say};
+use crate::tools::output::Output;
+use crate::tools::{complain, output, say};
 use ottla_remote::client::Client;
 use ottla_remote::client::coordinators::Coordinated;
 use ottla_remote::client::offsets::{Committed, committed};
@@ -18,7 +19,7 @@ const MISSING: &str = "-";
 
 /// Describes all selected groups before it prints any, so a group that cannot be described leaves no partial output.
 /// Offsets are printed unless `--members` or `--state` is given.
-pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
     let mut groups = BTreeMap::new();
     for id in meant(client, options).await? {
         let group = members::describe(client, &id).await.map_err(|wrong| match wrong {
@@ -28,7 +29,15 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
         groups.insert(id, group);
     }
     let verbose = options.has("verbose");
-    if options.has("members") {
+    if format == Output::Json {
+        let mut entries = Vec::new();
+        for group in groups.values() {
+            let coordinator = client.coordinator("describeConsumerGroups", Coordinated::Group(&group.id));
+            let coordinator = coordinator.await.map_err(thrown)?;
+            entries.push(json::described(group, coordinator, &rows(client, group).await?));
+        }
+        output::print(entries);
+    } else if options.has("members") {
         groups.values().for_each(|group| show_members(group, verbose));
     } else if options.has("state") {
         for group in groups.values() {
@@ -37,7 +46,8 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     } else {
         let mut shown = Vec::new();
         for group in groups.values() {
-            shown.push((group, rows(client, group).await?));
+            let rows = rows(client, group).await?;
+            shown.push((group, rows.iter().map(|row| cells(&group.id, row)).collect::<Vec<_>>()));
         }
         shown
             .iter()
@@ -60,17 +70,24 @@ fn is_alive(group: &Group) -> bool {
 }
 
 /// A partition that a group reads: its committed offset, its end, and the member that it is assigned to.
-struct Row<'a> {
-    partition: TopicPartition,
+pub struct Row<'a> {
+    pub partition: TopicPartition,
     /// `None` if the group has committed nothing for this partition.
-    committed: Option<&'a Committed>,
+    pub committed: Option<Committed>,
     /// `None` if the partition has no leader.
-    end: Option<i64>,
-    member: Option<&'a Member>,
+    pub end: Option<i64>,
+    pub member: Option<&'a Member>,
+}
+
+impl Row<'_> {
+    /// The end offset minus the committed offset.
+    pub fn lag(&self) -> Option<i64> {
+        Some(self.end?.saturating_sub(self.committed?.offset))
+    }
 }
 
 /// Rows of the table: members with the most partitions first, then partitions without a member.
-async fn rows(client: &mut Client, group: &Group) -> Result<Vec<[String; 10]>, Ended> {
+async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>, Ended> {
     let committed = committed(client, &group.id).await.map_err(wrapped)?;
     let mut readers: Vec<&Member> = group
         .members
@@ -87,11 +104,11 @@ async fn rows(client: &mut Client, group: &Group) -> Result<Vec<[String; 10]>, E
     let ends = ends(client, all.iter().map(|(partition, _)| *partition)).await?;
     let rows = all.into_iter().map(|(partition, member)| Row {
         partition: partition.clone(),
-        committed: committed.get(partition),
+        committed: committed.get(partition).copied(),
         end: ends.get(partition).copied(),
         member,
     });
-    Ok(rows.map(|row| cells(&group.id, &row)).collect())
+    Ok(rows.collect())
 }
 
 /// Fetches the end offsets of partitions, except of those without a leader.
@@ -114,11 +131,9 @@ fn or_missing(value: Option<impl Display>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-/// Returns the columns of a row, in the order of the titles in `show_offsets`. The lag is the end offset minus the
-/// committed offset.
+/// Returns the columns of a row, in the order of the titles in `show_offsets`.
 fn cells(group: &str, row: &Row<'_>) -> [String; 10] {
     let offset = row.committed.map(|committed| committed.offset);
-    let lag = offset.zip(row.end).map(|(offset, end)| end.saturating_sub(offset));
     [
         group.to_owned(),
         row.partition.topic.clone(),
@@ -126,7 +141,7 @@ fn cells(group: &str, row: &Row<'_>) -> [String; 10] {
         or_missing(row.committed.and_then(|committed| committed.leader_epoch)),
         or_missing(offset),
         or_missing(row.end),
-        or_missing(lag),
+        or_missing(row.lag()),
         or_missing(row.member.map(|member| &member.id)),
         or_missing(row.member.map(|member| &member.host)),
         or_missing(row.member.map(|member| &member.client)),

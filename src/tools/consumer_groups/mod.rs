@@ -6,6 +6,7 @@
 mod arguments;
 mod delete;
 mod describe;
+mod json;
 mod members;
 mod reset;
 mod time;
@@ -13,7 +14,8 @@ mod time;
 use crate::tools::ended::Ended;
 use crate::tools::groups::type_of;
 use crate::tools::options::Options;
-use crate::tools::{admin, complain, java_order, missing_config, say, thrown};
+use crate::tools::output::Output;
+use crate::tools::{admin, complain, java_order, missing_config, output, say, thrown};
 use ottla_decisions::group::consumer::Pattern;
 use ottla_remote::client::Client;
 use ottla_remote::client::failure::Failure;
@@ -36,8 +38,17 @@ const TYPES: [&str; 2] = ["Classic", "Consumer"];
 const PROTOCOL_TYPES: [&str; 2] = ["", "consumer"];
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
-    let options = Options::parse(include_str!("../help/consumer-groups.txt"), &arguments)?;
+    let options = Options::parse_with(
+        include_str!("../help/consumer-groups.txt"),
+        &[output::OPTION],
+        &arguments,
+    )?;
+    let format = Output::read(&options, &["delete", "delete-offsets", "validate-regex", "export"])?;
     arguments::check(&options)?;
+    act(&options, format).await.map_err(|ended| format.failure(ended))
+}
+
+async fn act(options: &Options, format: Output) -> Result<(), Ended> {
     // `--validate-regex` needs no cluster. The pattern is compiled here.
     if let Some(regex) = options.text("validate-regex")? {
         say(match Pattern::compile(regex) {
@@ -46,10 +57,10 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         });
         return Ok(());
     }
-    if let Some(file) = missing_config(&options)? {
+    if let Some(file) = missing_config(options)? {
         return Err(failed(format_args!("java.nio.file.NoSuchFileException: {file}")));
     }
-    let mut client = admin(&options).map_err(|ended| {
+    let mut client = admin(options).map_err(|ended| {
         let text = ended.into_text();
         let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
         complain(reason);
@@ -58,15 +69,15 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let timeout = options.parsed("timeout").map_err(|ended| failed(ended.into_text()))?;
     client.set_patience(Duration::from_millis(timeout.unwrap_or(30_000)));
     if options.has("list") {
-        list(&mut client, &options).await
+        list(&mut client, options, format).await
     } else if options.has("describe") {
-        describe::run(&mut client, &options).await
+        describe::run(&mut client, options, format).await
     } else if options.has("delete") {
-        delete::groups(&mut client, &options).await
+        delete::groups(&mut client, options).await
     } else if options.has("reset-offsets") {
-        reset::run(&mut client, &options).await
+        reset::run(&mut client, options, format).await
     } else {
-        delete::offsets(&mut client, &options).await
+        delete::offsets(&mut client, options).await
     }
 }
 
@@ -94,7 +105,7 @@ fn wrapped(failure: Failure) -> Ended {
 
 /// Prints the ids of the consumer groups. `--type` and `--state` each add a column, and also filter if they have a
 /// value.
-async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn list(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
     let (with_type, with_state) = (options.has("type"), options.has("state"));
     let types = chosen(options, "type", &TYPES)?;
     let states = chosen(options, "state", &STATES)?;
@@ -111,6 +122,10 @@ async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
             wrapped(failure)
         }
     })?;
+    if format == Output::Json {
+        output::print(groups.iter().map(json::listed));
+        return Ok(());
+    }
     if !with_type && !with_state {
         groups.iter().for_each(|group| say(&group.group_id));
         return Ok(());

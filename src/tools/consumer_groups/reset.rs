@@ -4,10 +4,11 @@
 //! `--execute`; otherwise they are just printed. Groups with active members are refused.
 
 use crate::tools::consumer_groups::members::DescribeGroupError;
-use crate::tools::consumer_groups::{arguments, error, failed, meant, members, time, wrapped};
+use crate::tools::consumer_groups::{arguments, error, failed, json, meant, members, time, wrapped};
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
-use crate::tools::{complain, java_order, say, text_of};
+use crate::tools::output::Output;
+use crate::tools::{complain, java_order, output, progress, say, text_of};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system;
 use ottla_remote::client::failure::Failure;
@@ -25,7 +26,7 @@ struct NumberOptions {
     to_offset: Option<i64>,
 }
 
-pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
     let numbers = NumberOptions {
         shift_by: number(options, "shift-by")?,
         to_offset: number(options, "to-offset")?,
@@ -35,22 +36,32 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     groups.sort_unstable();
     groups.dedup();
     java_order::sort(&mut groups, java_order::USUAL_ROOM, |id| id);
-    for id in groups {
+    let (count, mut active) = (groups.len(), Vec::new());
+    for (id, number) in groups.into_iter().zip(1..) {
+        let step = |what: &str, partitions: usize| {
+            progress::show(format_args!("Group {number} of {count}: {what} {partitions} offsets"));
+        };
         // A group that does not exist yet can be reset, too. Committing its offsets creates it.
         let offsets = match state(client, &id).await?.as_deref() {
             None | Some("Empty" | "Dead") => {
                 let partitions = scope(client, options, &id).await?;
+                step("looking up", partitions.len());
                 check(client, &partitions).await?;
                 let offsets = target(client, options, &id, partitions, numbers).await?;
                 if options.has("execute") {
+                    step("committing", offsets.len());
                     offsets::commit(client, &id, &offsets).await.map_err(failed)?;
                 }
                 offsets
             }
             Some(state) => {
-                say(error(format_args!(
+                let refusal = error(format_args!(
                     "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
-                )));
+                ));
+                match format {
+                    Output::Text => say(refusal),
+                    Output::Json => active.push(refusal),
+                }
                 Offsets::new()
             }
         };
@@ -58,12 +69,29 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
         java_order::sort_partitions(&mut offsets, |(partition, _)| partition);
         reset.push((id, offsets));
     }
-    if options.has("export") {
+    if format == Output::Json {
+        let offsets = reset
+            .iter()
+            .flat_map(|(id, offsets)| offsets.iter().map(move |new| (id, new)));
+        output::print(offsets.map(|(id, (partition, offset))| json::new_offset(id, partition, *offset)));
+    } else if options.has("export") {
         say(exported(&reset, options.texts("group").len() == 1))
     } else {
         show(&reset)
     }
-    Ok(())
+    if active.is_empty() {
+        Ok(())
+    } else {
+        Err(Ended::failed(active.concat()))
+    }
+}
+
+/// Prints a warning. Kafka's tool uses standard output for it, where it would break the JSON.
+fn warn(options: &Options, text: impl std::fmt::Display) {
+    match Output::read(options, &[]) {
+        Ok(Output::Json) => complain(text),
+        _ => say(text),
+    }
 }
 
 fn number(options: &Options, name: &str) -> Result<Option<i64>, Ended> {
@@ -178,11 +206,11 @@ async fn target(
     }
     if let Some(date) = options.text("to-datetime")? {
         let date = time::date(date).map_err(|reason| failed(format_args!("java.text.ParseException: {reason}")))?;
-        return at_time(client, &all(date)).await;
+        return at_time(client, options, &all(date)).await;
     }
     if let Some(duration) = options.text("by-duration")? {
         let duration = time::duration(duration).ok_or_else(|| failed("Text cannot be parsed to a Duration"))?;
-        return at_time(client, &all(system::date().saturating_sub(duration))).await;
+        return at_time(client, options, &all(system::date().saturating_sub(duration))).await;
     }
     if let Some(file) = options.text("from-file")? {
         return from_file(client, options, id, file).await;
@@ -225,7 +253,7 @@ async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, En
 }
 
 /// Finds the first offset since a time, or the end of the log if there is none.
-async fn at_time(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Ended> {
+async fn at_time(client: &mut Client, options: &Options, wanted: &Offsets) -> Result<Offsets, Ended> {
     let mut offsets = found(client, wanted).await?;
     // ListOffsets returns -1 if no record is that new.
     let mut later: Vec<TopicPartition> = offsets
@@ -235,9 +263,10 @@ async fn at_time(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Ended
         .collect();
     java_order::sort_partitions(&mut later, |partition| partition);
     for TopicPartition { topic, index } in &later {
-        say(format_args!(
-            "\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
-        ));
+        warn(
+            options,
+            format_args!("\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."),
+        );
     }
     let later = later.into_iter().map(|partition| (partition, LATEST)).collect();
     offsets.extend(found(client, &later).await?);
@@ -275,7 +304,7 @@ async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str)
     match planned {
         Some(planned) => within_logs(client, planned).await,
         None => {
-            say(error(format_args!("No reset plan for group {id} found")));
+            warn(options, error(format_args!("No reset plan for group {id} found")));
             Ok(Offsets::new())
         }
     }

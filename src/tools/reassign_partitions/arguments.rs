@@ -23,12 +23,13 @@ const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
             "replica-alter-log-dirs-throttle",
             "timeout",
             "disallow-replication-factor-change",
+            "wait",
         ],
     ),
     (
         "verify",
         &["reassignment-json-file"],
-        &["bootstrap-server", "command-config", "preserve-throttles"],
+        &["bootstrap-server", "command-config", "preserve-throttles", "wait"],
     ),
     (
         "cancel",

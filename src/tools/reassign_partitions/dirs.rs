@@ -32,6 +32,10 @@ pub struct ReplicaDirs {
     pub current: Option<String>,
     /// `None` if no move is under way.
     pub future: Option<String>,
+    /// Size of the log in `current`, in bytes.
+    pub size: u64,
+    /// Size of the log in `future`, in bytes.
+    pub future_size: u64,
 }
 
 /// Asks the brokers for the log dirs of replicas. Every replica that is asked for is in the result, even if its broker
@@ -62,10 +66,11 @@ pub async fn places(
                     let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
                     let place = places.entry(Replica { broker, partition }).or_default();
                     let path = Some(dir.log_dir.to_string());
+                    let size = u64::try_from(found.partition_size).unwrap_or(0);
                     if found.is_future_key {
-                        place.future = path
+                        (place.future, place.future_size) = (path, size)
                     } else {
-                        place.current = path
+                        (place.current, place.size) = (path, size)
                     }
                 }
             }

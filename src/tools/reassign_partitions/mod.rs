@@ -2,10 +2,12 @@
 //!
 //! The usual sequence is `--generate` for a plan, `--execute` to start it, and `--verify` until it is complete. Each of
 //! these actions, and `--cancel`, has a file. They share `plan.rs` for the JSON, `moves.rs` for moves between brokers
-//! (KIP-455), `dirs.rs` for moves between log dirs (KIP-113), and `throttles.rs`.
+//! (KIP-455), `dirs.rs` for moves between log dirs (KIP-113), and `throttles.rs`. `copied.rs` measures the progress, which
+//! Kafka's tool does not.
 
 mod arguments;
 mod cancel;
+mod copied;
 mod dirs;
 mod execute;
 mod generate;
@@ -15,12 +17,20 @@ mod throttles;
 mod verify;
 
 use crate::tools::ended::Ended;
-use crate::tools::options::Options;
+use crate::tools::options::{Options, OwnOption};
+use crate::tools::reassign_partitions::plan::ReassignmentPlan;
 use crate::tools::{Entrance, connect, say, text_of, thrown};
 use ottla_base::types::NodeId;
+use ottla_remote::client::Client;
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use std::fmt::Display;
+
+const WAIT: OwnOption = OwnOption {
+    name: "wait",
+    value: None,
+    about: "With --execute or --verify, waits until the moves have ended, and then verifies them.",
+};
 
 /// Why the tool ends early.
 enum ReassignmentError {
@@ -50,7 +60,7 @@ impl From<String> for ReassignmentError {
 
 /// Runs the action. Errors after the check of the options go to standard output, with the exit code 1.
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
-    let options = Options::parse(include_str!("../help/reassign-partitions.txt"), &arguments)?;
+    let options = Options::parse_with(include_str!("../help/reassign-partitions.txt"), &[WAIT], &arguments)?;
     arguments::check(&options)?;
     act(&options).await.map_err(|wrong| match wrong {
         ReassignmentError::Told(text) => Ended::failed_openly(text),
@@ -66,6 +76,7 @@ async fn act(options: &Options) -> Result<(), ReassignmentError> {
     let mut client = connect(&entrance, options.text("command-config")?)?;
     if options.has("list") {
         say(moves::listed(&mut client).await?);
+        copied::show_once(&mut client, None).await;
         return Ok(());
     }
     let file = if options.has("generate") {
@@ -76,13 +87,27 @@ async fn act(options: &Options) -> Result<(), ReassignmentError> {
     let text = text_of(options.text(file)?.unwrap_or_default())?;
     if options.has("generate") {
         generate::run(&mut client, options, &text).await
-    } else if options.has("verify") {
-        verify::run(&mut client, &text, options.has("preserve-throttles")).await
-    } else if options.has("execute") {
-        execute::run(&mut client, options, &text).await
-    } else {
+    } else if options.has("cancel") {
         cancel::run(&mut client, options, &text).await
+    } else {
+        execute_or_verify(&mut client, options, &text).await
     }
+}
+
+/// Runs `--execute` or `--verify` for the plan in `text`. With `--wait`, both end with a verification.
+async fn execute_or_verify(client: &mut Client, options: &Options, text: &str) -> Result<(), ReassignmentError> {
+    if options.has("execute") {
+        execute::run(client, options, text).await?;
+    }
+    let plan = ReassignmentPlan::read(text)?;
+    if options.has("wait") {
+        copied::wait(client, &plan).await?;
+    }
+    if options.has("wait") || options.has("verify") {
+        verify::run(client, &plan, options.has("preserve-throttles")).await?;
+    }
+    copied::show_once(client, Some(&plan)).await;
+    Ok(())
 }
 
 /// Joins items like `1,2,3`.

@@ -11,10 +11,13 @@ use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Prints the state of each move in the plan in `text`, first between brokers and then between log dirs. Moves that are
+/// Prints the state of each move in the plan, first between brokers and then between log dirs. Moves that are
 /// incomplete or went wrong are reported, but are no error.
-pub async fn run(client: &mut Client, text: &str, preserve_throttles: bool) -> Result<(), ReassignmentError> {
-    let plan = ReassignmentPlan::read(text)?;
+pub async fn run(
+    client: &mut Client,
+    plan: &ReassignmentPlan,
+    preserve_throttles: bool,
+) -> Result<(), ReassignmentError> {
     let moving = moves::current(client).await?;
     let mut lines = "Status of partition reassignment:".to_owned();
     let targets: BTreeMap<&TopicPartition, &Vec<NodeId>> = plan

@@ -2,6 +2,7 @@
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
+use crate::tools::output::Output;
 use crate::tools::{complain, say};
 use ottla_base::config::{BrokerConfig, Properties, topic};
 use ottla_base::types::NodeId;
@@ -19,7 +20,7 @@ const REPORTS: [&str; 4] = [
 const OTHER_TOOL: &str = " (To alter topic configurations, the kafka-configs tool can be used.)";
 
 /// Checks that there is exactly one action, and that the other options suit it. Also handles `--help` and `--version`.
-pub fn check(options: &Options) -> Result<(), Ended> {
+pub fn check(options: &Options, format: Output) -> Result<(), Ended> {
     if options.is_empty() {
         return Err(options.usage("Create, delete, describe, or change a topic."));
     }
@@ -35,19 +36,19 @@ pub fn check(options: &Options) -> Result<(), Ended> {
              future releases.",
         );
     }
-    check_missing(options)?;
+    check_missing(options, format)?;
     check_together(options)
 }
 
 /// Checks that the action has the options that it needs.
-fn check_missing(options: &Options) -> Result<(), Ended> {
+fn check_missing(options: &Options, format: Output) -> Result<(), Ended> {
     if !options.has("bootstrap-server") {
         return Err(Ended::failed("--bootstrap-server must be specified"));
     }
     if options.has("describe") && options.has("if-exists") {
         match (options.has("topic"), options.has("topic-id")) {
             (false, false) => return Err(options.usage("--topic or --topic-id is required to describe a topic")),
-            (true, true) => say(
+            (true, true) if format == Output::Text => say(
                 "Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID",
             ),
             _ => {}

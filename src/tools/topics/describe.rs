@@ -5,9 +5,11 @@
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
+use crate::tools::output::{Output, number_or_null, numbers, text_or_null};
 use crate::tools::topic_configs::configs;
 use crate::tools::topics::{all_topics, existing};
-use crate::tools::{java_order, say};
+use crate::tools::{java_order, output, say};
+use ottla_base::json::Json;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::{Client, To};
@@ -56,7 +58,7 @@ type Moves = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
 /// Prints a line for each topic and for each of its partitions. `--topics-with-overrides` prints only the lines of
 /// topics, and the options in `Only` print only those of partitions.
-pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
     // An id that is invalid or zero is ignored, and `--topic` decides.
     let id = options
         .text("topic-id")?
@@ -72,29 +74,42 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let alive: Vec<NodeId> = client.brokers("listNodes").await?.iter().map(|(id, _)| *id).collect();
     let moves = moves(client, &topics).await?;
     let only = Only::read(options);
+    let only_overrides = options.has("topics-with-overrides");
+    let mut entries = Vec::new();
     for (topic, configs) in topics.iter().zip(&configs) {
-        if only.whole_topics() && (!options.has("topics-with-overrides") || !overridden(configs).is_empty()) {
+        let with_topic = only.whole_topics() && (!only_overrides || !overridden(configs).is_empty());
+        let least = min_in_sync(configs);
+        let moving = |partition: &Partition| moves.get(&(topic.name.clone(), partition.index));
+        let partitions = topic.partitions.iter().filter(|partition| {
+            !only_overrides && (only.whole_topics() || only.shows(partition, moving(partition), least, &alive))
+        });
+        if format == Output::Json {
+            let partitions: Vec<Json> = partitions
+                .map(|shown| partition_as_json(shown, moving(shown)))
+                .collect();
+            if with_topic || !partitions.is_empty() {
+                entries.push(topic_as_json(topic, configs, &moves, partitions));
+            }
+            continue;
+        }
+        if with_topic {
             say(line_of_topic(topic, configs, &moves));
         }
-        let least = configs
-            .configs
-            .iter()
-            .find(|config| config.name == "min.insync.replicas");
-        let least = least
-            .and_then(|config| config.value.as_deref()?.parse().ok())
-            .unwrap_or(1);
-        for partition in topic
-            .partitions
-            .iter()
-            .filter(|_| !options.has("topics-with-overrides"))
-        {
-            let moving = moves.get(&(topic.name.clone(), partition.index));
-            if only.whole_topics() || only.shows(partition, moving, least, &alive) {
-                say(line_of_partition(&topic.name, partition, moving));
-            }
-        }
+        partitions.for_each(|partition| say(line_of_partition(&topic.name, partition, moving(partition))));
+    }
+    if format == Output::Json {
+        output::print(entries);
     }
     Ok(())
+}
+
+/// The topic's `min.insync.replicas`.
+fn min_in_sync(configs: &DescribeConfigsResult) -> usize {
+    let mut configs = configs.configs.iter();
+    let found = configs.find(|config| config.name == "min.insync.replicas");
+    found
+        .and_then(|config| config.value.as_deref()?.parse().ok())
+        .unwrap_or(1)
 }
 
 /// The options that limit the output to partitions in a certain state.
@@ -152,12 +167,49 @@ fn replication_factor(partition: &Partition, moving: Option<&OngoingPartitionRea
     }
 }
 
-/// Formats the line of a topic. Its replication factor is that of the first partition, and the id is left out if the
-/// broker is too old to have one.
-fn line_of_topic(topic: &Described, configs: &DescribeConfigsResult, moves: &Moves) -> String {
-    let factor = topic.partitions.first().map_or(0, |first| {
+/// The replication factor of a topic is that of its first partition.
+fn factor_of_topic(topic: &Described, moves: &Moves) -> usize {
+    topic.partitions.first().map_or(0, |first| {
         replication_factor(first, moves.get(&(topic.name.clone(), first.index)))
-    });
+    })
+}
+
+fn topic_as_json(topic: &Described, configs: &DescribeConfigsResult, moves: &Moves, partitions: Vec<Json>) -> Json {
+    let set = configs
+        .configs
+        .iter()
+        .filter(|config| config.config_source != DEFAULT_CONFIG);
+    let set = set.map(|config| (config.name.to_string(), text_or_null(config.value.as_deref())));
+    let id = (topic.id != Uuid::ZERO).then(|| topic.id.to_string());
+    Json::of([
+        ("topic", Json::text(&topic.name)),
+        ("topicId", text_or_null(id.as_deref())),
+        ("partitionCount", Json::number(topic.partitions.len())),
+        ("replicationFactor", Json::number(factor_of_topic(topic, moves))),
+        ("configs", Json::Object(set.collect())),
+        ("partitions", Json::List(partitions)),
+    ])
+}
+
+fn partition_as_json(partition: &Partition, moving: Option<&OngoingPartitionReassignment>) -> Json {
+    let if_known = |ids: &Option<Vec<NodeId>>| ids.as_deref().map_or(Json::Null, numbers);
+    let adding = moving.map(|moving| moving.adding_replicas.as_slice());
+    let removing = moving.map(|moving| moving.removing_replicas.as_slice());
+    Json::of([
+        ("partition", Json::number(partition.index)),
+        ("leader", number_or_null(Some(partition.leader).filter(|id| *id >= 0))),
+        ("replicas", numbers(&partition.replicas)),
+        ("isr", numbers(&partition.isr)),
+        ("addingReplicas", numbers(adding.unwrap_or_default())),
+        ("removingReplicas", numbers(removing.unwrap_or_default())),
+        ("elr", if_known(&partition.eligible)),
+        ("lastKnownElr", if_known(&partition.last_eligible)),
+    ])
+}
+
+/// Formats the line of a topic. The id is left out if the broker is too old to have one.
+fn line_of_topic(topic: &Described, configs: &DescribeConfigsResult, moves: &Moves) -> String {
+    let factor = factor_of_topic(topic, moves);
     let id = match topic.id {
         Uuid::ZERO => String::new(),
         id => format!("\tTopicId: {id}"),

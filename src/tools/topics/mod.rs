@@ -7,8 +7,10 @@ mod describe;
 
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
+use crate::tools::output::Output;
 use crate::tools::topics::arguments::TopicSpec;
-use crate::tools::{admin, say};
+use crate::tools::{admin, output, say};
+use ottla_base::json::Json;
 use ottla_base::protocol::topics::is_internal;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_remote::client::failure::Failure;
@@ -31,14 +33,17 @@ const COLLIDE: &str = "WARNING: Due to limitations in metric names, topics with 
                        To avoid issues it is best to use either, but not both.";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
-    let options = Options::parse(include_str!("../help/topics.txt"), &arguments)?;
-    arguments::check(&options)?;
+    let options = Options::parse_with(include_str!("../help/topics.txt"), &[output::OPTION], &arguments)?;
+    let format = Output::read(&options, &["create", "alter", "delete"])?;
+    arguments::check(&options, format)?;
     let client = admin(&options)?;
-    let done = act(client, &options).await;
-    done.map_err(|error| Ended::failed_openly(format!("Error while executing topic command : {}", error.into_text())))
+    act(client, &options, format).await.map_err(|error| {
+        let text = format!("Error while executing topic command : {}", error.into_text());
+        format.failure(Ended::failed_openly(text))
+    })
 }
 
-async fn act(mut client: Client, options: &Options) -> Result<(), Ended> {
+async fn act(mut client: Client, options: &Options, format: Output) -> Result<(), Ended> {
     if options.has("create") {
         create(&mut client, options).await
     } else if options.has("alter") {
@@ -46,10 +51,13 @@ async fn act(mut client: Client, options: &Options) -> Result<(), Ended> {
     } else if options.has("list") {
         let topics = matching(&mut client, options).await?;
         let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
-        say(names.join("\n"));
+        match format {
+            Output::Text => say(names.join("\n")),
+            Output::Json => output::print(names.into_iter().map(Json::text)),
+        }
         Ok(())
     } else if options.has("describe") {
-        describe::run(&mut client, options).await
+        describe::run(&mut client, options, format).await
     } else {
         delete(&mut client, options).await
     }

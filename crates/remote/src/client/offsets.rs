@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 const NAMED: i16 = 9;
 
 /// A committed offset.
+#[derive(Clone, Copy)]
 pub struct Committed {
     /// Offset of the next record that the group will read.
     pub offset: i64,
