@@ -4,11 +4,13 @@
 //! tool.
 //!
 //! Begin reading at `parse`. It first looks for the commands of container images (`image/`), then for Kafka's tools,
-//! and only then parses the program's own options (`start.rs`, `cluster.rs`). Tools run to their end inside `parse`; a
-//! broker or a cluster is returned to `main` as an `Action`.
+//! then for `help` and unknown commands (`help.rs`), and only then parses the program's own options (`start.rs`,
+//! `cluster.rs`). Tools run to their end inside `parse`; a broker or a cluster is returned to `main` as an
+//! `Action`.
 
 mod cluster;
 mod completions;
+mod help;
 mod image;
 mod providers;
 mod start;
@@ -47,6 +49,9 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             None => storage::run(&rest),
         });
     }
+    if let Some(code) = help::answer(&arguments) {
+        return Action::Done(code);
+    }
     // The tools are declared only so that the help lists them. Their command lines were handled above.
     let tools = TOOLS.iter().filter(|tool| tool.name != cluster::NAME);
     let tools = tools.map(|tool| Command::new(tool.name).about(tool.about));
@@ -65,7 +70,8 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             print!("{}", completions::script(matches));
             return Action::Done(ExitCode::SUCCESS);
         }
-        Some((_, matches)) => cluster::wishes(matches).map(Action::Cluster),
+        Some((cluster::NAME, matches)) => cluster::wishes(matches).map(Action::Cluster),
+        Some((name, _)) => Err(format!("the command must come first, as in: ottla {name} --help")),
         None => start::wanted(&matches).map(|wanted| Action::Start(Box::new(wanted))),
     };
     action.unwrap_or_else(|line| {

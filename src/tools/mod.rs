@@ -50,7 +50,7 @@ mod progress;
 pub mod properties;
 mod reassign_partitions;
 pub mod scram_users;
-mod similar;
+pub mod similar;
 mod table;
 mod throttle;
 mod thrown;
@@ -145,6 +145,13 @@ impl Tool {
     pub fn run(&self, arguments: Vec<String>) -> ExitCode {
         trouble::report_to(|line| complain(format_args!("ottla: warning: {line}")));
         run_to_end((self.run)(arguments))
+    }
+
+    /// Prints the help of the tool, or of the command in `words`. Unlike `--help`, it always prints to standard output
+    /// and succeeds.
+    pub fn help(&self, words: &[String]) -> ExitCode {
+        let running = (self.run)([words, &["--help".to_owned()]].concat());
+        run_to_end(async { running.await.map_err(|help| Ended::told(help.into_text())) })
     }
 }
 

@@ -24,7 +24,7 @@ pub fn to(word: &str, names: Vec<(&'static str, &str)>) -> Vec<&'static str> {
 
 /// Cost of turning one word into the other: adding a letter costs 1, replacing one 2, removing one 4, and swapping two
 /// neighbors nothing.
-fn distance(from: &str, to: &str) -> usize {
+pub fn distance(from: &str, to: &str) -> usize {
     let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
     // The Damerau-Levenshtein table, row by row. `last` is the previous row, and `before` the one before that, for
     // swaps.

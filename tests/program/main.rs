@@ -5,6 +5,7 @@ mod access;
 mod addresses;
 mod bearer;
 mod bearer_nodes;
+mod command_line;
 mod completions;
 mod connections;
 mod controller;

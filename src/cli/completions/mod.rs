@@ -1,14 +1,13 @@
 //! `ottla completions SHELL`: prints a script that completes tools and options. The script asks the tools for their
 //! options.
 
+use crate::cli::help;
 use crate::tools::TOOLS;
 use clap::{Arg, ArgMatches, Command};
 
 pub const NAME: &str = "completions";
 
 const SHELLS: [&str; 3] = ["bash", "fish", "zsh"];
-/// Commands of this program besides Kafka's tools in `TOOLS`.
-const OWN: [&str; 3] = ["cluster", "completions", "storage"];
 
 pub fn command() -> Command {
     Command::new(NAME)
@@ -24,11 +23,10 @@ pub fn script(matches: &ArgMatches) -> String {
         Some("zsh") => concat!("autoload -U +X bashcompinit && bashcompinit\n", include_str!("bash")),
         _ => include_str!("bash"),
     };
-    let tools = TOOLS.iter().map(|tool| tool.name);
-    let mut commands: Vec<&str> = OWN.into_iter().chain(tools.clone()).collect();
-    commands.sort_unstable();
-    commands.dedup();
-    let scripts: Vec<String> = tools
+    let commands = help::commands();
+    let scripts: Vec<String> = TOOLS
+        .iter()
+        .map(|tool| tool.name)
         .flat_map(|tool| [format!("kafka-{tool}"), format!("kafka-{tool}.sh")])
         .collect();
     script

@@ -1,0 +1,65 @@
+//! The command line of the program: commands and their help, `--port`, the defaults for experiments, and systemd.
+
+use crate::support::client::Client;
+use crate::support::{Start, TestFolder, tool};
+use std::fs;
+use std::net::TcpListener;
+use std::os::unix::net::UnixDatagram;
+use std::time::Duration;
+
+#[test]
+fn an_unknown_command_is_named_together_with_the_closest_one() {
+    for (line, expected) in [
+        (
+            "topic --list",
+            "there is no command 'topic'. Did you mean `ottla topics`?",
+        ),
+        ("tpoics", "Did you mean `ottla topics`?"),
+        ("kafka-topic.sh --list", "Did you mean `ottla topics`?"),
+        ("help consumer-group", "Did you mean `ottla consumer-groups`?"),
+        (
+            "produce",
+            "Did you mean `ottla console-producer` or `ottla producer-perf-test`",
+        ),
+        (
+            "frobnicate",
+            "there is no command 'frobnicate'. `ottla --help` lists the commands.",
+        ),
+        ("start", "`ottla` without a command starts a broker."),
+        (
+            "share-groups --list",
+            "Kafka's tool share-groups is not in this program yet.",
+        ),
+        ("--memory topics", "the command must come first"),
+        ("no.properties", "cannot read no.properties"),
+    ] {
+        let ran = tool::run(line);
+        assert_eq!((ran.code, ran.errors.lines().count()), (Some(1), 1), "{line}: {ran:?}");
+        assert!(ran.errors.contains(expected), "{line}: {ran:?}");
+    }
+}
+
+#[test]
+fn a_configuration_file_may_have_a_name_like_a_command() {
+    let folder = TestFolder::make();
+    fs::write(folder.join("topic"), "num.partitions=many").unwrap();
+    let mut command = tool::command("topic");
+    command.current_dir(folder.path());
+    assert!(tool::finish(command, "").errors.contains("Invalid value many"));
+}
+
+#[test]
+fn help_prints_the_options_of_each_command() {
+    let all = tool::run("help").output;
+    let listed = all.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let names: Vec<&str> = listed.map_while(|line| line.split_whitespace().next()).collect();
+    assert!(names.len() > 25, "{all}");
+    for name in names.into_iter().filter(|name| *name != "help") {
+        let (help, own) = (tool::run(&format!("help {name}")), tool::run(&format!("{name} --help")));
+        assert_eq!((help.code, help.errors.as_str()), (Some(0), ""), "{name}");
+        assert_eq!(help.output.trim(), (own.output + &own.errors).trim(), "{name}");
+    }
+    assert!(tool::run("help topics").output.contains("--output <text|json>"));
+    assert!(tool::run("help storage format").output.contains("--cluster-id"));
+    assert!(tool::run("help cluster unregister").output.contains("--id"));
+}
