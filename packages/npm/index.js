@@ -12,7 +12,7 @@ const program = path.join(__dirname, 'bin', `ottla-${process.arch}`)
 
 /** `settings` are those of Kafka's server.properties. */
 function start(settings = {}) {
-  const wanted = { listeners: 'PLAINTEXT://127.0.0.1:0', 'group.initial.rebalance.delay.ms': 0, ...settings }
+  const wanted = { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings }
   const overrides = Object.entries(wanted).map(([name, value]) => `--override=${name}=${value}`)
   // It ends with its input, so also when this process is killed.
   const broker = spawn(program, ['--memory', '--until-input-ends', ...overrides], { stdio: ['pipe', 'pipe', 'pipe'] })

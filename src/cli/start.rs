@@ -41,6 +41,13 @@ pub fn command() -> Command {
         )
         .arg(overrides())
         .arg(
+            Arg::new("port")
+                .long("port")
+                .value_name("N")
+                .value_parser(clap::value_parser!(u16))
+                .help("Listen on localhost:N. Short for --override listeners=PLAINTEXT://localhost:N"),
+        )
+        .arg(
             Arg::new("http")
                 .long("http")
                 .value_name("HOST:PORT")
@@ -112,6 +119,15 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         None => Properties::new(),
     };
     given.extend(overridden(matches)?);
+    if let Some(port) = matches.get_one::<u16>("port") {
+        listen_on(*port, &mut given)?;
+    }
+    // Kafka waits three seconds for more members before a new group gets its partitions. That saves rebalances in
+    // production, but only delays experiments and tests. The nodes of `ottla cluster` have no file either.
+    if file.is_none() || matches.get_flag("memory") {
+        let delay = given.entry("group.initial.rebalance.delay.ms".to_owned());
+        delay.or_insert_with(|| "0".to_owned());
+    }
     if let Some(address) = matches.get_one::<String>("http") {
         given.insert(HTTP_LISTENER.to_owned(), address.clone());
     }
@@ -124,6 +140,18 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         None
     };
     Ok((given, scratch))
+}
+
+/// `--port`. It is refused if listeners are configured, because it could not tell which of them to change.
+fn listen_on(port: u16, given: &mut Properties) -> Result<(), String> {
+    let configured = ["listeners", "advertised.listeners"]
+        .into_iter()
+        .find(|key| given.contains_key(*key));
+    if let Some(key) = configured {
+        return Err(format!("--port cannot be used if {key} is set; change the port there"));
+    }
+    given.insert("listeners".to_owned(), format!("PLAINTEXT://localhost:{port}"));
+    Ok(())
 }
 
 /// Puts the data into a temporary folder that is kept in memory. It replaces all log dirs of the configuration,

@@ -63,3 +63,45 @@ fn help_prints_the_options_of_each_command() {
     assert!(tool::run("help storage format").output.contains("--cluster-id"));
     assert!(tool::run("help cluster unregister").output.contains("--id"));
 }
+
+#[test]
+fn the_port_option_sets_the_port_unless_listeners_are_configured() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let refused = tool::run(&format!("--memory --port {port}"));
+    assert!(
+        refused
+            .errors
+            .contains(&format!("localhost:{port}: Address already in use")),
+        "{refused:?}"
+    );
+    let broker = Start::bare().argument("--memory").argument("--port=0").start();
+    let metadata = Client::connect(broker.address()).unwrap().metadata().unwrap();
+    assert_eq!(metadata.brokers[0].port, i32::from(broker.port));
+    let refused = tool::run("--memory --port 0 --override listeners=PLAINTEXT://127.0.0.1:0");
+    assert!(
+        refused.errors.contains("--port cannot be used if listeners is set"),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
+    const DELAY: &str = "group.initial.rebalance.delay.ms";
+    let folder = TestFolder::make();
+    let (empty, set) = (folder.join("empty.properties"), folder.join("set.properties"));
+    fs::write(&empty, "").unwrap();
+    fs::write(&set, format!("{DELAY}=7")).unwrap();
+    let (empty, set) = (empty.to_str().unwrap(), set.to_str().unwrap());
+    for (arguments, expected) in [
+        (vec![], 0),
+        (vec![empty], 3000),
+        (vec![empty, "--memory"], 0),
+        (vec![set, "--memory"], 7),
+    ] {
+        let start = Start::on(&folder.join("data"));
+        let broker = arguments.iter().fold(start, |start, word| start.argument(word)).start();
+        let configs = tool::ask(broker.port, "configs --describe --broker 1 --all");
+        assert!(configs.contains(&format!("  {DELAY}={expected} ")), "{arguments:?}");
+    }
+}

@@ -21,7 +21,7 @@ class Broker:
     """`settings` are keys of Kafka's server.properties, with underscores instead of dots: Broker(num_partitions=3)."""
 
     def __init__(self, **settings):
-        wanted = {"listeners": "PLAINTEXT://127.0.0.1:0", "group.initial.rebalance.delay.ms": 0}
+        wanted = {"listeners": "PLAINTEXT://127.0.0.1:0"}
         wanted |= {name.replace("_", "."): value for name, value in settings.items()}
         overrides = [f"--override={name}={value}" for name, value in wanted.items()]
         # The log is only needed if the start fails. It goes to a file, because a pipe that nobody reads would fill up.
