@@ -113,19 +113,20 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
     format::format_folders(&plan, world, &mut |line| say(line))
 }
 
-/// Reads the release and the feature levels with which a new cluster begins.
+/// Reads the release and the feature levels with which a new cluster begins. Unlike in Kafka's tool, the features that
+/// this program does not support are off by default.
 fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, FormatError> {
     let unstable = config.unstable_feature_versions();
     let release = arguments.text("--release-version");
+    let off = plan::NOT_SERVED.map(|name| Ok((name.to_owned(), 0)));
+    let given = arguments.texts("--feature").into_iter();
+    let given = given.map(|text| feature_levels::name_and_level(text).map_err(FormatError));
     Ok(Wishes {
         release: release
             .map(|name| features::release_of_name(name, unstable))
             .transpose()?,
-        levels: arguments
-            .texts("--feature")
-            .into_iter()
-            .map(|text| feature_levels::name_and_level(text).map_err(FormatError))
-            .collect::<Result<_, _>>()?,
+        // A later level replaces an earlier one.
+        levels: off.into_iter().chain(given).collect::<Result<_, _>>()?,
         unstable,
         dynamic_quorum: config.voters.is_empty(),
     })

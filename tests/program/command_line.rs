@@ -105,3 +105,19 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
         assert!(configs.contains(&format!("  {DELAY}={expected} ")), "{arguments:?}");
     }
 }
+
+#[test]
+fn a_formatted_folder_has_unsupported_features_only_on_request() {
+    for (options, warns) in [("", false), ("--feature share.version=1", true)] {
+        let folder = TestFolder::make();
+        let (file, data) = (folder.join("server.properties"), folder.join("data"));
+        fs::write(&file, format!("log.dirs={}", data.display())).unwrap();
+        let file = file.display();
+        let formatted = tool::run(&format!(
+            "storage format -t AAAAAAAAAAAAAAAAAAAAAQ -s -c {file} {options}"
+        ));
+        assert_eq!(formatted.code, Some(0), "{formatted:?}");
+        let (_, log) = Start::on(&data).start().stop();
+        assert_eq!(log.contains(".version"), warns, "{options}: {log}");
+    }
+}

@@ -32,8 +32,8 @@ pub struct Plan {
     pub ignore_formatted: bool,
 }
 
-/// Features that this program does not support yet, so a cluster that it creates by itself starts without them.
-const NOT_SERVED: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
+/// Features that this program does not support yet. A new cluster starts without them, unless `--feature` sets them.
+pub const NOT_SERVED: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
 
 impl Plan {
     /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
