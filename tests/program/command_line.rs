@@ -121,3 +121,26 @@ fn a_formatted_folder_has_unsupported_features_only_on_request() {
         assert_eq!(log.contains(".version"), warns, "{options}: {log}");
     }
 }
+
+#[test]
+fn the_service_manager_learns_when_the_node_serves_and_when_it_stops() {
+    let folder = TestFolder::make();
+    let path = folder.join("notify");
+    let manager = UnixDatagram::bind(&path).unwrap();
+    manager.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let next = || {
+        let mut message = [0; 200];
+        let length = manager.recv(&mut message).ok()?;
+        Some(String::from_utf8_lossy(&message[..length]).into_owned())
+    };
+    let start = || Start::on(&folder.join("data")).environment("NOTIFY_SOCKET", path.to_str().unwrap());
+    let broker = start().start();
+    assert!(next().unwrap().starts_with("STATUS=Starting"));
+    assert!(next().unwrap().starts_with("READY=1\n"));
+
+    // A second process fails at the lock of the folder, and must never claim to be ready.
+    assert!(!start().run().status.success());
+    assert!(next().unwrap().starts_with("STATUS=Starting"));
+    assert!(broker.stop().0);
+    assert!(next().unwrap().starts_with("STOPPING=1\n"));
+}

@@ -106,17 +106,27 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
     let mut stop = pin!(stop);
+    notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");
     let node = tokio::select! {
         node = Node::start(config, logging, startup_lines) => node?,
         () = &mut stop => return Ok(()),
     };
+    notify("READY=1\nSTATUS=Serving");
     tokio::select! {
         () = stop => {}
         () = node.cut_off() => {}
         failure = failed(&node.quorum) => return Err(failure),
     }
+    notify("STOPPING=1\nSTATUS=Stopping: hands over its partitions, and flushes its logs");
     node.stop().await;
     Ok(())
+}
+
+/// Reports the node's state to systemd. A failure is only logged, because the node works without it.
+fn notify(state: &str) {
+    if let Err(error) = system::notify_service_manager(state) {
+        warn!("cannot report to the service manager at NOTIFY_SOCKET: {error}");
+    }
 }
 
 /// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking

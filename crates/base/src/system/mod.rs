@@ -25,6 +25,7 @@ pub mod rules;
 mod scheduled;
 mod scratch;
 pub mod seeded;
+mod service_manager;
 mod shared_cells;
 #[cfg(feature = "simulation")]
 pub mod simulated;
@@ -47,6 +48,7 @@ pub use real::*;
 #[cfg(feature = "schedules")]
 pub use scheduled::{Home, JoinHandle, Worker, spawn, spawn_blocking};
 pub use scratch::Scratch;
+pub use service_manager::notify_service_manager;
 pub use shared_cells::SharedCells;
 #[cfg(feature = "simulation")]
 pub use simulated::machine::*;
