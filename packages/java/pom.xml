@@ -1,0 +1,44 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<!-- scripts/release sets the version, the group and the repository, and adds the programs as resources. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>io.github.ottla</groupId>
+  <artifactId>ottla-junit</artifactId>
+  <version>0.0.0</version>
+  <name>ottla-junit</name>
+  <description>A Kafka broker for JUnit 5 and Spring Boot tests: starts in milliseconds, and needs no Docker</description>
+  <url>https://github.com/OWNER/ottla</url>
+  <licenses>
+    <license><name>Apache-2.0</name><url>https://www.apache.org/licenses/LICENSE-2.0.txt</url></license>
+  </licenses>
+  <developers>
+    <developer><name>The Ottla project</name><url>https://github.com/OWNER/ottla</url></developer>
+  </developers>
+  <scm>
+    <url>https://github.com/OWNER/ottla</url>
+    <connection>scm:git:https://github.com/OWNER/ottla.git</connection>
+  </scm>
+  <properties>
+    <maven.compiler.release>11</maven.compiler.release>
+    <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+  </properties>
+  <!-- The user's project brings these in its own versions, and needs only one of them. -->
+  <dependencies>
+    <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter-api</artifactId><version>5.12.2</version><scope>provided</scope></dependency>
+    <dependency><groupId>org.springframework</groupId><artifactId>spring-context</artifactId><version>5.3.39</version><scope>provided</scope></dependency>
+  </dependencies>
+  <build>
+    <plugins>
+      <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
+      <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.14.1</version></plugin>
+      <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.5.4</version></plugin>
+      <plugin><artifactId>maven-jar-plugin</artifactId><version>3.4.2</version></plugin>
+      <plugin><artifactId>maven-source-plugin</artifactId><version>3.3.1</version></plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.11.2</version>
+        <configuration><doclint>all,-missing</doclint></configuration>
+      </plugin>
+    </plugins>
+  </build>
+</project>

@@ -1,0 +1,55 @@
+package ottla.junit;
+
+import java.util.HashMap;
+import java.util.Map;
+import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
+import org.springframework.context.ApplicationContextInitializer;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.core.env.ConfigurableEnvironment;
+import org.springframework.core.env.EnumerablePropertySource;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.env.PropertySource;
+
+/**
+ * Starts a broker for a Spring Boot application if the property {@code ottla.enabled} is true. Spring Boot finds this class by itself.
+ *
+ * <p>{@code spring.kafka.bootstrap-servers} and {@code ottla.bootstrap-servers} are set to the broker's address, and the {@link OttlaBroker}
+ * is a bean. Properties like {@code ottla.broker.num.partitions} become its settings. The broker stops when the application context closes.
+ */
+public final class OttlaInitializer implements ApplicationContextInitializer<ConfigurableApplicationContext> {
+    private static final String NAME = "ottlaBroker";
+    private static final String PREFIX = "ottla.broker.";
+
+    @Override
+    public void initialize(ConfigurableApplicationContext context) {
+        ConfigurableEnvironment environment = context.getEnvironment();
+        if (!environment.getProperty("ottla.enabled", Boolean.class, false) || environment.getPropertySources().contains(NAME)) {
+            return;
+        }
+        OttlaBroker broker = OttlaBroker.start(settings(environment));
+        String address = broker.bootstrapServers();
+        // These come first, so that a test never reaches the cluster that the application's own configuration names.
+        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address, "spring.kafka.bootstrap-servers", address));
+        for (String client : new String[] {"consumer", "producer", "streams"}) {
+            addresses.put("spring.kafka." + client + ".bootstrap-servers", address);
+        }
+        environment.getPropertySources().addFirst(new MapPropertySource(NAME, addresses));
+        context.getBeanFactory().registerSingleton(NAME, broker);
+        // Beans are destroyed in reverse order, so the broker outlives its clients.
+        ((DefaultSingletonBeanRegistry) context.getBeanFactory()).registerDisposableBean(NAME, broker::close);
+    }
+
+    private static Map<String, String> settings(ConfigurableEnvironment environment) {
+        Map<String, String> settings = new HashMap<>();
+        for (PropertySource<?> source : environment.getPropertySources()) {
+            if (source instanceof EnumerablePropertySource) {
+                for (String name : ((EnumerablePropertySource<?>) source).getPropertyNames()) {
+                    if (name.startsWith(PREFIX)) {
+                        settings.put(name.substring(PREFIX.length()), environment.getProperty(name));
+                    }
+                }
+            }
+        }
+        return settings;
+    }
+}
