@@ -1,0 +1,38 @@
+name: Start Ottla
+description: Starts a Kafka-compatible broker for the following steps, without Docker or Java, and puts Kafka's tools into the PATH
+branding: { icon: zap, color: gray-dark }
+inputs:
+  port:
+    description: The broker's port on localhost. With 0 the system chooses one.
+    default: "9092"
+  properties:
+    description: Lines of Kafka's server.properties, such as num.partitions=3.
+    default: ""
+  version:
+    description: The release of Ottla, such as 0.1.0. By default it is the release that this action belongs to.
+    default: ""
+  download-url:
+    description: A folder with the files of the release, if they are not to be taken from GitHub.
+    default: ""
+outputs:
+  bootstrap-servers:
+    description: The broker's address. It is also in the environment variable KAFKA_BOOTSTRAP_SERVERS.
+    value: ${{ steps.start.outputs.bootstrap-servers }}
+  log:
+    description: The file with the broker's warnings and errors.
+    value: ${{ steps.start.outputs.log }}
+  pid:
+    description: The broker's process id, for steps that stop it.
+    value: ${{ steps.start.outputs.pid }}
+runs:
+  using: composite
+  steps:
+    - id: start
+      shell: bash
+      env:
+        INPUT_PORT: ${{ inputs.port }}
+        INPUT_PROPERTIES: ${{ inputs.properties }}
+        INPUT_VERSION: ${{ inputs.version }}
+        INPUT_DOWNLOAD_URL: ${{ inputs.download-url }}
+        ACTION_REPOSITORY: ${{ github.action_repository || github.repository }}
+      run: bash "$GITHUB_ACTION_PATH/packages/action/start"
