@@ -29,6 +29,7 @@ mod observer;
 mod page;
 mod producer;
 mod quotas;
+mod rare_requests;
 mod records;
 mod remote_log;
 mod replication;

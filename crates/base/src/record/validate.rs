@@ -91,6 +91,7 @@ impl Accepted {
 
 /// Checks the records of a Produce request before any partition is looked up.
 pub fn check_produce(version: i16, records: &[u8]) -> Result<(), Rejection> {
+    const OLD_FORMAT: &str = "are only allowed to contain record batches with magic version 2";
     let mut walk = batches(records);
     let only = |what: &str| {
         Rejection::new(
@@ -100,14 +101,17 @@ pub fn check_produce(version: i16, records: &[u8]) -> Result<(), Rejection> {
     };
     framed(records)?;
     let Some(first) = walk.next() else {
-        return Err(if is_whole(records) {
-            Rejection::new(ErrorCode::CorruptMessage, "the batch is smaller than its header")
-        } else {
+        return Err(if !is_whole(records) {
             only("must have at least one record batch per partition")
+        } else if matches!(records.get(16), Some(0 | 1)) {
+            // A message of the old formats may be smaller than the header of a batch.
+            only(OLD_FORMAT)
+        } else {
+            Rejection::new(ErrorCode::CorruptMessage, "the batch is smaller than its header")
         });
     };
     if first.header.magic != MAGIC {
-        return Err(only("are only allowed to contain record batches with magic version 2"));
+        return Err(only(OLD_FORMAT));
     }
     // Produce v7 was introduced together with zstd (KIP-110).
     if version < 7 && first.header.codec() == Some(Codec::Zstd) {
@@ -246,7 +250,7 @@ struct Check<'a> {
 struct Walk {
     first_timestamp: Timestamp,
     max_timestamp: Timestamp,
-    /// Whether the offset deltas are 0, 1, 2 and so on. A compressed batch is rebuilt if they are not.
+    /// Whether the offset deltas are 0, 1, 2 and so on. A batch that keeps its compression is refused if they are not.
     offsets_in_order: bool,
     /// Decompressed size of the records.
     size: u64,
@@ -338,7 +342,12 @@ impl Check<'_> {
             _ => Compression::of(source),
         };
         let walk = self.walk(source, target.codec)?;
-        if source == target.codec && (walk.offsets_in_order || source == Codec::None) {
+        if source == target.codec {
+            if source != Codec::None && !walk.offsets_in_order {
+                // Kafka fails with an exception here, so its code is that of an unknown error.
+                let message = "the offsets in a compressed batch are not consecutive";
+                return Err(Rejection::new(ErrorCode::UnknownServerError, message).into());
+            }
             return Ok(self.in_place(body, &walk));
         }
         if (walk.size + self.work_on_records()).saturating_mul(target.cost()) > self.most {

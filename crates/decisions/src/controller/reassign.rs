@@ -57,7 +57,8 @@ impl Controller {
         let mut response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: request.allow_replication_factor_change,
             responses,
-            error_message: None,
+            // Kafka answers a request without topics early, and leaves the message at its default.
+            error_message: request.topics.is_empty().then(Default::default),
             ..Default::default()
         };
         if let Err(refusal) = Controller::bounded(changes.len()) {

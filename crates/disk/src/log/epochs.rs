@@ -73,9 +73,9 @@ impl Epochs {
     }
 
     /// End offset of `epoch`. If the log has no such epoch, it is that of the next lower one. Returns the epoch that
-    /// was used, too. `None` if the epoch is negative or later than all known ones.
+    /// was used, too. `None` if the epoch is -1 or later than all known ones.
     pub fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
-        if epoch < 0 {
+        if epoch == -1 {
             return None;
         }
         if self.latest() == Some(epoch) {

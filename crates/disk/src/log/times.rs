@@ -8,7 +8,7 @@ use crate::storage::segment::Segment;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::record::reader::skim;
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
 use std::sync::Arc;
 
 /// A record that was found by its timestamp.
@@ -56,7 +56,8 @@ impl Log {
             }
         }
         let Some((largest, segment)) = best.filter(|(largest, _)| *largest >= 0) else {
-            return Ok(None);
+            // No record has a timestamp, so all of them have the largest one.
+            return self.offset_for_timestamp(NO_TIMESTAMP);
         };
         let from = segment.largest()?.offset;
         let wanted = |header: &BatchHeader| header.max_timestamp == largest;

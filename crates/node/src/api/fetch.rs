@@ -31,7 +31,7 @@ use ottla_schema::fetch_response::{
     FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ottla_schema::writer::Records;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -176,10 +176,11 @@ fn count(cx: &Context, partitions: &Partitions, image: &Image, key: &Key, answer
     }
 }
 
-/// The part of the request that the session cache needs. If a partition is named twice, its first entry counts.
+/// The part of the request that the session cache needs. If a partition is named twice, it keeps its first
+/// position and gets its last values, as in Kafka.
 fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> Opening {
     let mut partitions = Vec::new();
-    let mut seen = HashSet::new();
+    let mut positions = HashMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let key = Key {
@@ -194,8 +195,10 @@ fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> Openin
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
             };
-            if seen.insert(key.clone()) {
-                partitions.push((key, wanted));
+            let position = *positions.entry(key.clone()).or_insert(partitions.len());
+            match partitions.get_mut(position) {
+                Some(earlier) => *earlier = (key, wanted),
+                None => partitions.push((key, wanted)),
             }
         }
     }

@@ -88,6 +88,15 @@ pub async fn handle(
                 node_id: -1,
                 port: -1,
                 error_code: error.code(),
+                // Kafka has a message here only if it does not know the type.
+                error_message: Some(
+                    if (GROUP..=SHARE).contains(&kind) {
+                        ""
+                    } else {
+                        error.text()
+                    }
+                    .into(),
+                ),
                 ..Coordinator::default()
             },
         });
@@ -118,7 +127,8 @@ async fn find(
         TRANSACTION => transactions.topic(),
         SHARE if cx.prefix.version < FIRST_VERSION_WITH_SHARE => return Err(ErrorCode::InvalidRequest),
         // Share groups are not supported yet.
-        _ => return Err(ErrorCode::CoordinatorNotAvailable),
+        SHARE => return Err(ErrorCode::CoordinatorNotAvailable),
+        _ => return Err(ErrorCode::InvalidRequest),
     };
     let image = image_with(cx, metadata, controller, topic).await;
     let partition = match kind {

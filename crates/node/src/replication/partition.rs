@@ -454,6 +454,10 @@ impl Partition {
 
     /// Checks that this broker is the leader. If the client names a leader epoch, it must match.
     pub(crate) fn check_leadership(&self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
+        // Kafka ignores every negative epoch in a Fetch, but in the other requests only -1.
+        if named < -1 {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
         let role = self.check_epoch(named)?;
         role.leads.then_some(role).ok_or(ErrorCode::NotLeaderOrFollower)
     }
