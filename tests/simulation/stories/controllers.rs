@@ -20,6 +20,9 @@ pub const ALL: &[Story] = &[
     story("late-forwarded-request", CLUSTER, |stage| {
         Box::pin(late_forwarded_request(stage))
     }),
+    story("shortened-metadata-log", THREE_CONTROLLERS, |stage| {
+        Box::pin(shortened_metadata_log(stage))
+    }),
 ];
 
 /// Two controllers have a topic, and one of them loses its segments. It must not elect the third one, which lacks the
@@ -42,18 +45,7 @@ async fn deleted_metadata_log(stage: &Stage) {
     stage.cluster.start(100);
     stage.write(partition, 3).await;
     stage.judge(partition).await;
-    for (node, why) in stage.cluster.restart_ended().await {
-        stage.history.wrong(format_args!("{node} has ended: {why}"));
-    }
-}
-
-fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {
-    for entry in fs::read_dir(folder).expect("the folder of a node").flatten() {
-        if is_removed(&entry.file_name().to_string_lossy()) {
-            let removed = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
-            removed.expect("the folder of a node that does not run");
-        }
-    }
+    stage.expect_all_to_run().await;
 }
 
 /// A broker forwards a change while its link to the controller is cut, and repeats it on a new connection. The first
@@ -76,6 +68,39 @@ async fn late_forwarded_request(stage: &Stage) {
             stage
                 .history
                 .wrong(format_args!("the quota is {quota:?} after a cut of {seconds} s"));
+        }
+    }
+}
+
+/// Two controllers have a topic, and one of them loses the end of its log. It starts, and waits for the other one.
+async fn shortened_metadata_log(stage: &Stage) {
+    let partition = LONG.partition(0);
+    let segment = controllers::folder(101).join("00000000000000000000.log");
+    stage.cluster.kill(102).await;
+    let before = fs::read(&segment).expect("the first segment");
+    LONG.create().await;
+    stage.write(partition, 3).await;
+    sleep(Duration::from_secs(1)).await;
+    stage.cluster.kill(100).await;
+    stage.cluster.kill(101).await;
+    fs::write(&segment, before).expect("the folder of a node that does not run");
+    remove(&controllers::folder(101), |name| {
+        name.ends_with(".checkpoint") && !name.starts_with("00000000000000000000")
+    });
+    stage.cluster.start(101);
+    stage.cluster.start(102);
+    sleep(Duration::from_secs(10)).await;
+    stage.cluster.start(100);
+    stage.write(partition, 3).await;
+    stage.judge(partition).await;
+    stage.expect_all_to_run().await;
+}
+
+fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {
+    for entry in fs::read_dir(folder).expect("the folder of a node").flatten() {
+        if is_removed(&entry.file_name().to_string_lossy()) {
+            let removed = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
+            removed.expect("the folder of a node that does not run");
         }
     }
 }

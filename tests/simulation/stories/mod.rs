@@ -142,6 +142,12 @@ impl Stage {
         }
     }
 
+    async fn expect_all_to_run(&self) {
+        for (node, why) in self.cluster.restart_ended().await {
+            self.history.wrong(format_args!("{node} has ended: {why}"));
+        }
+    }
+
     /// Lets the power of these brokers fail. Each is fenced before the next one fails, and has flushed all its files.
     async fn fail_in_turn(&self, brokers: [HostId; 3]) {
         for broker in brokers {

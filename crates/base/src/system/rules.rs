@@ -39,6 +39,8 @@ pub enum Rule {
     VoteOnce,
     /// A voter still knows its vote after a restart.
     RememberVotes,
+    /// A voter still knows after a restart how far its log was committed, even if the log has lost its end.
+    RememberCommitted,
     /// A voter grants its vote only to a candidate whose log is at least as up to date as its own.
     CompareLogsInVotes,
     /// A controller shows its epoch and its vote to others only after they are on disk.

@@ -13,8 +13,10 @@ use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{NodeId, Timestamp};
 use ottla_decisions::metadata::VersionRange;
+use ottla_decisions::raft::replica::LogEnd;
 use ottla_disk::log::VoterMark;
 use tracing::warn;
 
@@ -39,9 +41,10 @@ pub fn join(
         mark.check().map_err(|error| failed(&error))?;
     }
     let opened = open(config, folders, clock.now());
-    let opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
+    let mut opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
+        recall_committed(&mark, &mut opened, config);
         // The only voter may get company before its next start.
         let expects_others = config.controller_quorum_auto_join() || config.quorum_addresses().len() > 1;
         if expects_others || voters(&opened, config) != [config.node_id] {
@@ -70,6 +73,25 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
             MetadataStore::discard(place, settings, now, &error)
         }
         checked => checked.map(|()| opened),
+    }
+}
+
+/// Tells the replica how far its log was committed before this start.
+fn recall_committed(mark: &VoterMark, opened: &mut Opened, config: &BrokerConfig) {
+    // The only voter has to go on with what it has.
+    let has_others = voters(opened, config) != [config.node_id];
+    let Some((epoch, offset)) = mark
+        .committed()
+        .filter(|_| has_others && holds(Rule::RememberCommitted))
+    else {
+        return;
+    };
+    opened.outline.committed_earlier = LogEnd { offset, epoch };
+    if opened.outline.lacks_committed() {
+        warn!(
+            "The metadata log lacks committed records up to offset {offset}. This controller votes only for one that has \
+             them. If none has, delete .ottla_voter in the log dir of each controller"
+        );
     }
 }
 

@@ -21,7 +21,7 @@ use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
-use ottla_disk::log::{LogLocation, ReadError, without_voter_mark};
+use ottla_disk::log::{LogLocation, ReadError, note_committed, without_voter_mark};
 use ottla_schema::file_range::FileRange;
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -225,6 +225,8 @@ impl MetadataStore {
     /// Keeps the log from being opened again. After a restart the node would not know which records were committed, and
     /// would truncate them as the leader demands.
     pub fn note_conflict(&self, reason: &str) {
+        // Once the operator has deleted the file, the records may go.
+        let _ = note_committed(self.files.folder(), |_| (0, 0));
         if let Err(error) = snapshots::write_conflict(self.files.folder(), reason) {
             tracing::error!("{} cannot be written: {error}", snapshots::CONFLICT);
         }
@@ -237,6 +239,9 @@ impl MetadataStore {
 
     /// Applies all records below `high_watermark`, and makes them readable.
     pub fn commit(&self, high_watermark: Offset) -> Result<(), StoreError> {
+        if let Some(epoch) = self.files.log.epoch_at(high_watermark - 1) {
+            note_committed(self.files.folder(), |known| known.max((epoch, high_watermark)))?;
+        }
         let mut progress = self.progress.lock();
         self.files.log.advance_high_watermark(high_watermark);
         self.files.each_piece(progress.next, high_watermark, |piece| {

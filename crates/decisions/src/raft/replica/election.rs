@@ -167,7 +167,7 @@ impl Replica {
             endpoints: Vec::new(),
         });
         self.check_addressee((addressee, candidacy.voter_directory_id))?;
-        let end = self.log.end();
+        let end = self.log.end_for_votes();
         let is_up_to_date =
             (last_epoch, candidacy.last_offset) >= (end.epoch, end.offset) || !holds(Rule::CompareLogsInVotes);
         if candidacy.pre_vote {

@@ -203,7 +203,7 @@ impl Replica {
     }
 
     fn truncate(&mut self, leaders: LogEnd) -> Result<Result<(), Complaint>, Fatal> {
-        let to = truncation_point(leaders, &self.log, self.committed)?;
+        let to = truncation_point(leaders, &self.log, self.log.protected(self.committed))?;
         if to >= self.log.end().offset {
             return Ok(Err(format!(
                 "the end of epoch {} at {to}, where this log ends",
@@ -277,7 +277,9 @@ impl Replica {
         let head = read_snapshot(&bytes, |_| {}).map_err(|error| damaged(&error))?;
         let size = bytes.len() as i64;
         let log = LogOutline::starting_at(id).with_snapshot(StoredSnapshot { id, size }, head.voters.as_ref());
+        let earlier = self.log.committed_earlier;
         self.log = log.map_err(|fault| damaged(&fault))?;
+        self.log.committed_earlier = earlier;
         self.outbox
             .write(Write::InstallSnapshot(id, bytes), Durability::BeforeSpeaking);
         self.commit(id.end_offset);

@@ -29,6 +29,8 @@ pub struct StoredSnapshot {
 /// The outline of one metadata log.
 #[derive(Clone, Debug)]
 pub struct LogOutline {
+    /// The end of the records that earlier processes knew to be committed. A damaged log may end before it.
+    pub committed_earlier: LogEnd,
     /// The first offset of the log, and the epoch of the record before it.
     start: LogEnd,
     /// The end of each epoch that has records in the log. The last one is the end of the log.
@@ -44,6 +46,7 @@ impl LogOutline {
     /// if there is no such file.
     pub fn starting_at(start: SnapshotId) -> LogOutline {
         LogOutline {
+            committed_earlier: LogEnd { offset: 0, epoch: 0 },
             start: end_of(start),
             epoch_ends: Vec::new(),
             snapshots: Vec::new(),
@@ -155,6 +158,30 @@ impl LogOutline {
 
     pub fn end(&self) -> LogEnd {
         self.epoch_ends.last().copied().unwrap_or(self.start)
+    }
+
+    /// Whether the log has lost committed records, and has not fetched them again yet.
+    pub fn lacks_committed(&self) -> bool {
+        let (end, earlier) = (self.end(), self.committed_earlier);
+        (end.epoch, end.offset) < (earlier.epoch, earlier.offset)
+    }
+
+    /// The end that the log of a candidate must reach to get this node's vote.
+    pub(super) fn end_for_votes(&self) -> LogEnd {
+        if self.lacks_committed() {
+            self.committed_earlier
+        } else {
+            self.end()
+        }
+    }
+
+    /// The offset below which no leader may remove records. `committed` is the high watermark of this process.
+    pub(super) fn protected(&self, committed: Offset) -> Offset {
+        if self.lacks_committed() {
+            committed
+        } else {
+            committed.max(self.committed_earlier.offset)
+        }
     }
 
     /// The end of this epoch, or of the highest lower one that the log has.

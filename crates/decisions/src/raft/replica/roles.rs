@@ -81,7 +81,7 @@ impl Replica {
     /// Does what the role has to do at this time.
     pub(super) fn act_in_role(&mut self) {
         let is_running = self.shutdown == Shutdown::NotAsked;
-        let may_stand = is_running && self.may_be_elected();
+        let may_stand = is_running && self.may_be_elected() && (!self.log.lacks_committed() || self.is_only_voter());
         match &self.role {
             Role::Leader(_) => self.lead(),
             Role::Resigned(_) if is_running && self.timer.is_due(self.role_until) => self.leave_own_epoch(),
