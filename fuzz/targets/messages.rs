@@ -216,6 +216,9 @@ messages! {
     unregister_broker_record UnregisterBrokerRecord;
     unregister_broker_request UnregisterBrokerRequest;
     unregister_broker_response UnregisterBrokerResponse;
+    unregister_controller_record UnregisterControllerRecord;
+    unregister_controller_request UnregisterControllerRequest;
+    unregister_controller_response UnregisterControllerResponse;
     update_features_request UpdateFeaturesRequest;
     update_features_response UpdateFeaturesResponse;
     update_raft_voter_request UpdateRaftVoterRequest;

@@ -6,8 +6,11 @@ use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// APIs that Apache Kafka serves and the broker does not yet.
-const KEYS_TO_COME: &[i64] = &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92];
+const KEYS_TO_COME: &[i64] = &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93];
 const FEATURES_TO_COME: &[&str] = &["share.version", "streams.version"];
+/// API keys with the version that Kafka 4.4 has added.
+const ADDED_VERSIONS: &[(i64, i64)] = &[(18, 5), (28, 6), (42, 3)];
+const UNREGISTER_CONTROLLER: i64 = 94;
 const METADATA_TOPIC: &str = "00000000000000000000000000000001";
 /// Fields with offsets of the metadata log. They differ because each controller writes logs of another length.
 const OF_METADATA: &[&str] = &["high_watermark", "log_end_offset", "end_offset"];
@@ -25,6 +28,32 @@ pub fn normal(message: &str, answer: &Value, saved: &HashMap<String, Value>) -> 
         now: now(),
     }
     .value("", answer)
+}
+
+/// Removes what Kafka 4.4 has added to a response, so that it can be compared with that of 4.3.1. The scripts in
+/// `kafka-4.4/` check these additions, with ApiVersions 5.
+pub fn without_additions(message: &str, version: i16, answer: &mut Value) {
+    let lower = |field: &mut Value, (new, old): (i64, i64)| {
+        if *field == new {
+            *field = json!(old);
+        }
+    };
+    if message != "ApiVersions" || version == 5 {
+        return;
+    }
+    if let Some(Value::Array(keys)) = answer.get_mut("api_keys") {
+        keys.retain(|row| row["api_key"] != UNREGISTER_CONTROLLER);
+        for row in keys {
+            if let Some((_, added)) = ADDED_VERSIONS.iter().find(|(key, _)| row["api_key"] == *key) {
+                lower(&mut row["max_version"], (*added, added - 1));
+            }
+        }
+    }
+    if let Some(Value::Array(features)) = answer.get_mut("supported_features") {
+        for row in features.iter_mut().filter(|row| row["name"] == "metadata.version") {
+            lower(&mut row["max_version"], (33, 30));
+        }
+    }
 }
 
 fn now() -> i64 {
@@ -86,6 +115,10 @@ impl Rules<'_> {
             "cluster_id" | "host" | "log_dir" => format!("<{name}>"),
             "batch_index_error_message" => without_limits(text),
             "error_message" if self.message.ends_with("RaftVoter") => without_ids(text),
+            // The levels of `metadata.version` in Kafka 4.4 and in 4.3.1.
+            "error_message" if self.message == "UpdateFeatures" => text.replace("versions 7-33", "versions 7-30"),
+            // The rest of Kafka's message comes from a Java library.
+            "error_message" if text.starts_with("Invalid CIDR") => text.split("': ").next().unwrap_or(text).into(),
             _ => text.into(),
         }
     }

@@ -15,7 +15,7 @@
 use crate::codec;
 use crate::connection::{Answer, Connection};
 use crate::declarations::Declarations;
-use crate::normal::normal;
+use crate::normal::{normal, without_additions};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -171,14 +171,16 @@ impl Runner<'_> {
             Answer::Body(_) if !answered => Some(Value::String("no answer".into())),
             Answer::Body(body) => {
                 // The response to an unsupported version of ApiVersions is in version 0.
-                let version = if name == "ApiVersions" && version > 4 {
+                let answered_in = if name == "ApiVersions" && version > 5 {
                     0
                 } else {
                     version
                 };
                 let response = self.declarations.get(&format!("{name}Response"));
-                let decoded = codec::decode(response, version, &body);
-                Some(decoded.unwrap_or_else(|error| Value::String(format!("cannot be decoded: {error}"))))
+                let decoded = codec::decode(response, answered_in, &body);
+                let mut answer = decoded.unwrap_or_else(|error| Value::String(format!("cannot be decoded: {error}")));
+                without_additions(&name, version, &mut answer);
+                Some(answer)
             }
         }
     }
@@ -191,7 +193,8 @@ impl Runner<'_> {
             .receive()
             .unwrap_or_else(|error| panic!("raw {hex}: {error}"))
         {
-            Answer::Body(body) => codec::to_hex(&body),
+            // The response to an unknown version of ApiVersions names the last one: 5 in Kafka 4.4, and 4 in 4.3.1.
+            Answer::Body(body) => codec::to_hex(&body).replace("002300000001001200000005", "002300000001001200000004"),
             Answer::Closed => {
                 self.connection = Connection::open(self.address).unwrap();
                 "closed".into()

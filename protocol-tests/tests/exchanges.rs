@@ -1,7 +1,8 @@
 //! Runs the scripts and compares all responses with those of Apache Kafka, which are stored in `expected/` (`RECORD=1`
 //! records them again). `exchanges/` runs against the broker at `BOOTSTRAP_SERVERS`, `controller/` against the
-//! controller-only node at `CONTROLLER_SERVERS`, and `access/` against the broker with users at `SASL_SERVERS`. Without
-//! these variables, the test starts the nodes itself.
+//! controller-only node at `CONTROLLER_SERVERS`, and `access/` against the broker with users at `SASL_SERVERS`.
+//! `kafka-4.4/` has what that release added, and runs against the broker at `KAFKA_4_4_SERVERS`. Without these
+//! variables, the test starts the nodes itself.
 
 use protocol_tests::declarations::Declarations;
 use protocol_tests::script;
@@ -24,6 +25,11 @@ fn a_controller_answers_recorded_requests_like_apache_kafka() {
 #[test]
 fn authorization_matches_apache_kafka() {
     judge("access", Server::with_users);
+}
+
+#[test]
+fn the_additions_of_kafka_4_4_match_that_release() {
+    judge("kafka-4.4", Server::of_release_4_4);
 }
 
 fn judge(folder: &str, reach: fn() -> Server) {
@@ -159,22 +165,29 @@ impl Server {
             "broker.session.timeout.ms=12000".to_string(),
             "auto.leader.rebalance.enable=false".to_string(),
         ];
-        fs::create_dir_all(&folder).unwrap();
-        let file = folder.join("server.properties");
-        fs::write(&file, options.join("\n")).unwrap();
-        let formatted = Command::new(binary())
-            .args([
-                "storage",
-                "format",
-                "--standalone",
-                "-t",
-                "xtzWWN4bTjitpL3kfd9s5g",
-                "-c",
-            ])
-            .arg(&file)
-            .output()
-            .unwrap();
-        assert!(formatted.status.success(), "{formatted:?}");
+        format(&folder, &options, "4.3");
+        Server::start(folder, &options)
+    }
+
+    /// A broker with ACLs at the first metadata version of Kafka 4.4. The scripts upgrade it.
+    fn of_release_4_4() -> Server {
+        if let Ok(address) = env::var("KAFKA_4_4_SERVERS") {
+            return Server { address, child: None };
+        }
+        let folder = temporary("release");
+        let home = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let text = fs::read_to_string(home.join("kafka-4.4/server.properties")).unwrap();
+        let own = [
+            "process.roles=broker,controller",
+            "node.id=1",
+            "controller.listener.names=CONTROLLER",
+            "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+            "controller.quorum.bootstrap.servers=127.0.0.1:1",
+        ];
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        let mut options: Vec<String> = lines.chain(own).map(str::to_owned).collect();
+        options.push(format!("log.dirs={}", folder.join("data").display()));
+        format(&folder, &options, "4.4-IV0");
         Server::start(folder, &options)
     }
 
@@ -197,6 +210,20 @@ impl Server {
             child: Some((child, folder)),
         }
     }
+}
+
+/// Formats the log dirs of a node that is the only voter.
+fn format(folder: &Path, options: &[String], release: &str) {
+    fs::create_dir_all(folder).unwrap();
+    let file = folder.join("server.properties");
+    fs::write(&file, options.join("\n")).unwrap();
+    let formatted = Command::new(binary())
+        .args(["storage", "format", "--standalone", "-t", "xtzWWN4bTjitpL3kfd9s5g"])
+        .args(["--release-version", release, "-c"])
+        .arg(&file)
+        .output()
+        .unwrap();
+    assert!(formatted.status.success(), "{formatted:?}");
 }
 
 fn temporary(what: &str) -> PathBuf {

@@ -4,9 +4,9 @@ use ottla_decisions::metadata::{MetadataVersion, feature};
 use ottla_node::format::features;
 use ottla_node::format::features::{FEATURES, Feature};
 
-/// Lists the level of each feature in a release. The default is the latest release.
+/// Lists the level of each feature in a release. Without a name, that is the release of a new cluster.
 pub fn mapping(release: Option<&str>) -> Result<String, String> {
-    let name = release.unwrap_or(MetadataVersion::LATEST.name());
+    let name = release.unwrap_or(MetadataVersion::DEFAULT.name());
     let release = features::release_of_name(name, true).map_err(|error| error.0)?;
     let mut lines = format!("{}={} ({name})", feature::METADATA_VERSION, release.0);
     for known in &FEATURES {

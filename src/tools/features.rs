@@ -70,6 +70,7 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
     let request = ApiVersionsRequest {
         client_software_name: env!("CARGO_PKG_NAME").into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..ApiVersionsRequest::default()
     };
     let told = client.ask("describeFeatures", to, &request).await;
     let told: ApiVersionsResponse = told.map_err(|failure| thrown::exception(&failure))?;

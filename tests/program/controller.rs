@@ -648,6 +648,7 @@ fn a_controller_answers_api_versions_and_describe_cluster() {
     let request = ApiVersionsRequest {
         client_software_name: "test".into(),
         client_software_version: "1".into(),
+        ..Default::default()
     };
     let answer: ApiVersionsResponse = client.call(4, &request).unwrap();
     let keys: Vec<i16> = answer.api_keys.iter().map(|row| row.api_key).collect();

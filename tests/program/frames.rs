@@ -97,6 +97,7 @@ impl World {
         let who = ApiVersionsRequest {
             client_software_name: "test".into(),
             client_software_version: "1".into(),
+            ..Default::default()
         };
         let answer: ApiVersionsResponse = self.bystander.call(3, &who).unwrap();
         let rows = answer.api_keys.iter();
@@ -252,6 +253,7 @@ fn a_million_unknown_tagged_fields_are_skipped() {
     let who = ApiVersionsRequest {
         client_software_name: "t".into(),
         client_software_version: "1".into(),
+        ..Default::default()
     };
     who.encode(&mut body, 3);
     let answer = world.send(&raw(18, 3, &tags, &body.into_bytes().unwrap()));

@@ -290,6 +290,7 @@ fn api_versions_may_be_repeated_after_an_invalid_client_name() {
         let request = ApiVersionsRequest {
             client_software_name: name.into(),
             client_software_version: "1".into(),
+            ..Default::default()
         };
         client
             .call(3, &request)

@@ -18,6 +18,7 @@ mod forwarding;
 mod frames;
 mod groups;
 mod joining;
+mod kafka_4_4;
 mod limits;
 mod local_cluster;
 mod logins;

@@ -298,6 +298,7 @@ impl Transactional {
                         committed_offset: offset,
                         ..Default::default()
                     }],
+                    ..Default::default()
                 }],
                 ..Default::default()
             };

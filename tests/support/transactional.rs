@@ -145,13 +145,14 @@ impl Producer {
         let topic = TxnOffsetCommitRequestTopic {
             name: topic.into(),
             partitions: vec![partition],
+            ..Default::default()
         };
         let request = TxnOffsetCommitRequest {
             transactional_id: self.name.as_str().into(),
             group_id: group.into(),
             producer_id: self.identity.0,
             producer_epoch: self.identity.1,
-            generation_id: -1,
+            generation_id_or_member_epoch: -1,
             topics: vec![topic],
             ..Default::default()
         };

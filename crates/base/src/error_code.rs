@@ -194,4 +194,7 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "The supplied topology epoch is invalid.";
     StreamsTopologyFenced = 132, "The supplied topology epoch is outdated.";
     ShareSessionLimitReached = 133, "The limit of share sessions has been reached.";
+    GroupDeletionFailed = 134, "DeleteGroups could not complete; see the error message on the per-group result for details.";
+    StreamsTopologyDescriptionUpdateFailed = 135, "The broker could not process the topology description update; see the error message for details.";
+    ControllerIdNotRegistered = 136, "The given controller ID was not registered.";
 }

@@ -30,14 +30,14 @@ pub struct Feature {
 #[derive(Clone, Debug)]
 pub struct Features(Vec<Feature>);
 
-/// The stable levels of `metadata.version` that this release supports: from 3.3-IV3 to 4.3-IV0.
+/// The stable levels of `metadata.version` that this release supports: from 3.3-IV3 to 4.4-IV2.
 pub const METADATA_VERSION: Feature = Feature {
     name: names::METADATA_VERSION,
     lowest: 7,
-    highest: 30,
+    highest: 33,
 };
 /// The next level in Kafka. Its records may still change before the release.
-pub const UNSTABLE_METADATA_VERSION: i16 = 31;
+pub const UNSTABLE_METADATA_VERSION: i16 = 34;
 
 impl Features {
     /// With `unstable.feature.versions.enable`, the unreleased level of `metadata.version` is included.

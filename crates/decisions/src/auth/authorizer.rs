@@ -5,6 +5,7 @@
 //! set.
 
 use crate::auth::resource::{Operation, PatternType, Permission, Resource, ResourceType};
+use crate::auth::subnet::Subnet;
 use crate::metadata::acls::WILDCARD;
 use crate::metadata::{Acl, Acls};
 use ottla_base::config::Properties;
@@ -100,7 +101,7 @@ impl Authorizer {
     }
 
     /// Whether the principal may have more rights from another address: an ACL allows something only elsewhere, or
-    /// denies something only here. With an unspecified address, each ACL for a single host counts.
+    /// denies something only here. With an unspecified address, each ACL for a host or a subnet counts.
     pub fn may_gain_elsewhere(&self, acls: &Acls, asker: &Asker) -> bool {
         let mut for_one_host = acls.naming(&asker.principal).filter(|acl| acl.host != WILDCARD);
         let denies = |acl: &Acl| acl.permission_type == Permission::Deny.code();
@@ -148,6 +149,9 @@ impl Authorizer {
 fn is_at(acl: &Acl, host: IpAddr) -> bool {
     if acl.host == WILDCARD {
         return true;
+    }
+    if let Some(subnet) = Subnet::parse(&acl.host) {
+        return subnet.contains(host);
     }
     // Java appends the network interface to the address, but the interface is not known here. An ACL that denies
     // ignores the interface, so that it applies to all of them.
@@ -204,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn acl_hosts_match_an_ip_address_in_any_notation() {
+    fn acl_hosts_match_an_ip_address_or_its_subnet_in_any_notation() {
         let (allow, deny) = (Permission::Allow.code(), Permission::Deny.code());
         for (written, permission_type, host, expected) in [
             ("10.0.0.1", allow, "10.0.0.1", true),
@@ -216,6 +220,20 @@ mod tests {
             ("::ffff:10.0.0.1", deny, "10.0.0.1", true),
             ("localhost", allow, "127.0.0.1", false),
             ("*", deny, "::1", true),
+            ("10.1.0.0/17", allow, "10.1.0.0", true),
+            ("10.1.0.0/17", allow, "10.1.127.255", true),
+            ("10.1.0.0/17", allow, "10.1.128.0", false),
+            ("10.1.2.3/8", deny, "10.9.9.9", true),
+            ("010.001.0.0/08", deny, "10.9.9.9", true),
+            ("10.0.0.1/32", allow, "10.0.0.1", true),
+            ("10.0.0.1/32", allow, "10.0.0.0", false),
+            ("10.0.0.1/33", allow, "10.0.0.1", false),
+            ("0.0.0.0/0", deny, "255.0.0.1", true),
+            ("0.0.0.0/0", allow, "::1", false),
+            ("::/0", allow, "10.0.0.1", false),
+            ("2001:db8::/32", allow, "2001:db8:ffff::1", true),
+            ("2001:db8::/32", allow, "2001:db9::1", false),
+            ("[::1]/128", deny, "::1", true),
         ] {
             let acl = Acl {
                 resource_type: ResourceType::Topic.code(),

@@ -9,4 +9,5 @@ pub mod jaas;
 pub mod resource;
 pub mod sasl;
 pub mod scram;
+pub(crate) mod subnet;
 pub mod tokens;

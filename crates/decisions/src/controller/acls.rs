@@ -2,9 +2,10 @@
 
 use crate::auth::filter::Filter;
 use crate::auth::resource::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+use crate::auth::subnet::Subnet;
 use crate::controller::refusal::answer;
 use crate::controller::{Controller, MAX_RECORDS_PER_COMMAND, Moment, Outcome, Refusal};
-use crate::metadata::{Acl, MetadataRecord};
+use crate::metadata::{Acl, MetadataRecord, MetadataVersion};
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_schema::create_acls_response::{AclCreationResult, CreateAclsResponse};
@@ -34,7 +35,7 @@ impl Controller {
         let (mut records, mut new) = (Vec::new(), HashSet::new());
         let mut results: Vec<Result<(), Refusal>> = Vec::with_capacity(request.creations.len());
         for creation in &request.creations {
-            let acl = match check(creation) {
+            let acl = match check(creation, self.level()) {
                 Ok(acl) => acl,
                 Err(refusal) => {
                     results.push(Err(refusal));
@@ -135,7 +136,7 @@ fn is_filter(creation: &AclCreation) -> bool {
 }
 
 /// Validates one creation and converts it to an ACL.
-fn check(creation: &AclCreation) -> Result<Acl, Refusal> {
+fn check(creation: &AclCreation, level: MetadataVersion) -> Result<Acl, Refusal> {
     let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let name = &creation.resource_name;
     if creation.resource_type == ResourceType::Cluster.code() && name != CLUSTER_NAME {
@@ -170,6 +171,7 @@ fn check(creation: &AclCreation) -> Result<Acl, Refusal> {
             creation.principal
         ));
     }
+    check_host(&creation.host, level)?;
     Ok(Acl {
         resource_type: creation.resource_type,
         resource_name: name.clone(),
@@ -179,4 +181,25 @@ fn check(creation: &AclCreation) -> Result<Acl, Refusal> {
         operation: creation.operation,
         permission_type: creation.permission_type,
     })
+}
+
+/// Refuses a subnet that is invalid, or that older brokers of the cluster would ignore.
+fn check_host(host: &str, level: MetadataVersion) -> Result<(), Refusal> {
+    let is_subnet = host.contains('/');
+    if is_subnet && !level.subnets_in_acls() {
+        let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+    }
+    if is_subnet && Subnet::parse(host).is_none() {
+        let message = format!("Invalid CIDR notation '{host}': expected a subnet like 10.0.0.0/8 or 2001:db8::/32");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
+    // Kafka 4.3 accepts an empty host.
+    if host.is_empty() && level.subnets_in_acls() {
+        return Err(Refusal::new(
+            ErrorCode::InvalidRequest,
+            "Host pattern cannot be null or empty",
+        ));
+    }
+    Ok(())
 }

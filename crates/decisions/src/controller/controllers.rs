@@ -1,11 +1,13 @@
 //! ControllerRegistration: each controller reports the features that it supports, so that a level is raised only if all
-//! controllers support it.
+//! controllers support it. UnregisterController removes the report of one that will not come back.
 
 use crate::controller::{Controller, Outcome};
-use ottla_base::types::ErrorCode;
+use ottla_base::types::{ErrorCode, NodeId};
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 use ottla_schema::register_controller_record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
+use ottla_schema::unregister_controller_record::UnregisterControllerRecord;
+use ottla_schema::unregister_controller_response::UnregisterControllerResponse;
 
 impl Controller {
     /// Stores the listeners and features of a controller (KIP-919). The record replaces an earlier registration with
@@ -41,5 +43,31 @@ impl Controller {
             features: request.features.iter().map(feature).collect(),
         };
         Outcome::of(vec![record.into()], ControllerRegistrationResponse::default())
+    }
+
+    /// Removes the registration of a controller, so that its features no longer prevent upgrades (KIP-1312). The voter
+    /// set does not change.
+    pub fn unregister_controller(&self, controller_id: NodeId) -> Outcome<UnregisterControllerResponse> {
+        let refuse = |error: ErrorCode, message: &str| {
+            Outcome::reply(UnregisterControllerResponse {
+                error_code: error.code(),
+                error_message: Some(message.into()),
+                ..Default::default()
+            })
+        };
+        if controller_id == self.configuration.node_id() {
+            let message = "Controller cannot unregister itself while it is active.";
+            return refuse(ErrorCode::InvalidRequest, message);
+        }
+        if !self.level().controller_unregistration() {
+            let message = "The current MetadataVersion is too old to support controller unregistration.";
+            return refuse(ErrorCode::UnsupportedVersion, message);
+        }
+        if !self.image().controllers().any(|known| known.id == controller_id) {
+            let message = format!("Controller ID {controller_id} is not currently registered.");
+            return refuse(ErrorCode::ControllerIdNotRegistered, &message);
+        }
+        let record = UnregisterControllerRecord { controller_id };
+        Outcome::of(vec![record.into()], UnregisterControllerResponse::default())
     }
 }

@@ -77,6 +77,7 @@ impl Groups {
         DeletableGroupResult {
             group_id: id,
             error_code: error.code(),
+            error_message: None,
         }
     }
 }

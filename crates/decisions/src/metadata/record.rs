@@ -31,6 +31,7 @@ use ottla_schema::remove_user_scram_credential_record::RemoveUserScramCredential
 use ottla_schema::topic_record::TopicRecord;
 use ottla_schema::unfence_broker_record::UnfenceBrokerRecord;
 use ottla_schema::unregister_broker_record::UnregisterBrokerRecord;
+use ottla_schema::unregister_controller_record::UnregisterControllerRecord;
 use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::writer::{TooLong, Writer};
@@ -165,6 +166,7 @@ metadata_records! {
     RemoveDelegationToken(RemoveDelegationTokenRecord),
     RegisterController(RegisterControllerRecord),
     ClearElr(ClearElrRecord),
+    UnregisterController(UnregisterControllerRecord),
 }
 
 impl MetadataRecord {

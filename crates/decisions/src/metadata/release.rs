@@ -12,6 +12,9 @@ impl MetadataVersion {
     pub const MINIMUM: MetadataVersion = MetadataVersion(METADATA_VERSION.lowest);
     /// The highest level that is released for production.
     pub const LATEST: MetadataVersion = MetadataVersion(METADATA_VERSION.highest);
+    /// The level of a new cluster, unless another one is chosen (4.3-IV0). It is below `LATEST` so that Kafka 4.3 can
+    /// open the folders and join the cluster.
+    pub const DEFAULT: MetadataVersion = MetadataVersion(30);
     /// The highest level that has a name. It is still under development in Kafka.
     pub const LATEST_UNSTABLE: MetadataVersion = MetadataVersion(UNSTABLE_METADATA_VERSION);
 
@@ -55,6 +58,22 @@ impl MetadataVersion {
     /// Whether brokers can report log dirs that are to get no new replicas (from 4.3-IV0).
     pub fn cordoned_directories(self) -> bool {
         self.0 >= 30
+    }
+
+    /// Whether formatting puts the first records of a cluster into the first snapshot, instead of
+    /// `bootstrap.checkpoint` (KIP-1170, from 4.4-IV0). Earlier releases do not look for them there.
+    pub fn bootstraps_from_snapshot(self) -> bool {
+        self.0 >= 31
+    }
+
+    /// Whether the host of an ACL can be a subnet (KIP-1276, from 4.4-IV1).
+    pub(crate) fn subnets_in_acls(self) -> bool {
+        self.0 >= 32
+    }
+
+    /// Whether the registration of a controller can be removed (KIP-1312, from 4.4-IV2).
+    pub(crate) fn controller_unregistration(self) -> bool {
+        self.0 >= 33
     }
 
     /// The Fetch version that followers use. Brokers do not negotiate it; it depends only on this level.
@@ -126,13 +145,13 @@ impl fmt::Display for MetadataVersion {
 }
 
 /// Levels that introduced new records or fields.
-const NEW_RECORDS: [i16; 10] = [7, 8, 11, 13, 14, 15, 17, 23, 30, i16::MAX];
+const NEW_RECORDS: [i16; 12] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33, i16::MAX];
 
 /// Names of all levels from `MINIMUM` on.
-const NAMES: [&str; 25] = [
+const NAMES: [&str; 28] = [
     "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
     "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
-    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0",
+    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0", "4.4-IV1", "4.4-IV2", "4.5-IV0",
 ];
 
 #[cfg(test)]
@@ -141,7 +160,14 @@ mod tests {
 
     #[test]
     fn metadata_versions_can_be_converted_from_and_to_release_names() {
-        for (release, level) in [("3.3-IV3", 7), ("4.0", 25), ("4.1.1", 27), ("4.3", 30), ("4.4-IV0", 31)] {
+        for (release, level) in [
+            ("3.3-IV3", 7),
+            ("4.0", 25),
+            ("4.1.1", 27),
+            ("4.3", 30),
+            ("4.4-IV0", 31),
+            ("4.4", 33),
+        ] {
             assert_eq!(
                 MetadataVersion::from_release(release),
                 Some(MetadataVersion(level)),
@@ -178,6 +204,8 @@ mod tests {
             (29, 23, false),
             (29, 22, true),
             (31, 30, false),
+            (32, 31, true),
+            (33, 32, true),
             (17, 15, true),
         ] {
             assert_eq!(

@@ -152,6 +152,10 @@ impl Replay {
                     .controllers
                     .insert(record.controller_id, Arc::new(Controller::from_record(record)));
             }
+            MetadataRecord::UnregisterController(record) => {
+                self.changes.controllers = true;
+                self.image.controllers.remove(&record.controller_id);
+            }
             other => self.apply_infallible(other),
         }
         Ok(())

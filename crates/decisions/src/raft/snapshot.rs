@@ -22,7 +22,8 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    /// The snapshot that formatting writes for a quorum with dynamic voters. It contains the voter set but no metadata.
+    /// The snapshot that formatting writes. It has the voter set of a dynamic quorum. From Kafka 4.4 on it also has the
+    /// records with which a new cluster begins; they count only once a controller has written them to the log.
     pub const FORMATTED: SnapshotId = SnapshotId {
         end_offset: 0,
         epoch: 0,

@@ -1,4 +1,4 @@
-//! ApiVersions (key 18, v0–4): the APIs that this listener serves, and the features of this node and of the cluster.
+//! ApiVersions (key 18, v0–5): the APIs that this listener serves, and the features of this node and of the cluster.
 //!
 //! An unsupported version of this request gets a v0 response with an error and the supported versions, so that a newer
 //! client can use an older version.
@@ -16,6 +16,9 @@ use ottla_decisions::metadata::feature;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::api_versions_response::{ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey};
 
+/// The node id in a request that does not say which node it is meant for.
+const ANY_NODE: i32 = -1;
+
 pub async fn handle(
     cx: &Context,
     metadata: &Metadata,
@@ -23,11 +26,9 @@ pub async fn handle(
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
     let version = cx.prefix.version;
-    let names = [&request.client_software_name, &request.client_software_version];
-    if version >= 3 && !names.into_iter().all(|name| is_software_name(name)) {
-        let error_code = ErrorCode::InvalidRequest.code();
+    if let Err(error) = check(cx, metadata, &request) {
         return ApiVersionsResponse {
-            error_code,
+            error_code: error.code(),
             ..ApiVersionsResponse::default()
         };
     }
@@ -67,6 +68,23 @@ pub async fn handle(
         finalized_features_epoch: image.offset,
         finalized_features: finalized.collect(),
         ..ApiVersionsResponse::default()
+    }
+}
+
+/// Refuses an invalid request, and one that was meant for another broker.
+fn check(cx: &Context, metadata: &Metadata, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+    let names = [&request.client_software_name, &request.client_software_version];
+    if cx.prefix.version >= 3 && !names.into_iter().all(|name| is_software_name(name)) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    // From v5 on, a client may say which broker it expects, to notice that another one has taken over the address
+    // (KIP-1242). As in Kafka, controllers do not compare the ids.
+    let is_here = |cluster_id, node_id| cluster_id == metadata.cluster_id && node_id == metadata.config().node_id;
+    match (request.cluster_id.as_deref(), request.node_id) {
+        (None, ANY_NODE) => Ok(()),
+        (None, _) | (Some(_), ANY_NODE) => Err(ErrorCode::InvalidRequest),
+        (Some(cluster_id), node_id) if cx.peer.controller || is_here(cluster_id, node_id) => Ok(()),
+        (Some(_), _) => Err(ErrorCode::RebootstrapRequired),
     }
 }
 

@@ -1,4 +1,6 @@
-//! DeleteGroups (key 42, v0–2): deletes groups without members, together with their offsets.
+//! DeleteGroups (key 42, v0–3): deletes groups without members, together with their offsets.
+//!
+//! The error message of v3 stays null. Kafka sets it only if a plugin for streams groups fails.
 
 use crate::handling::once::each_once;
 use crate::services::{Coordination, only};
@@ -15,6 +17,7 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGr
         if !cx.allows(Operation::Delete, Resource::Group(&group_id)) {
             denied.push(DeletableGroupResult {
                 error_code: ErrorCode::GroupAuthorizationFailed.code(),
+                error_message: None,
                 group_id,
             });
             continue;
@@ -23,6 +26,7 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGr
         let deleted = coordinators.of_group(&group_id, command, only!(Delete)).await;
         results.push(deleted.unwrap_or_else(|error| DeletableGroupResult {
             error_code: error.code(),
+            error_message: None,
             group_id,
         }));
     }

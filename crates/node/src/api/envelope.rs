@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// Requests that a broker may forward to the controller, as marked in Kafka.
 pub const FORWARDABLE: &[i16] = &[
-    19, 20, 30, 31, 33, 37, 38, 39, 40, 43, 44, 45, 46, 49, 51, 55, 57, 64, 67, 80, 81,
+    19, 20, 30, 31, 33, 37, 38, 39, 40, 43, 44, 45, 46, 49, 51, 55, 57, 64, 67, 80, 81, 94,
 ];
 /// Size of the length prefix in front of each response.
 const LENGTH_SIZE: usize = 4;

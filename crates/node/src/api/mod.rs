@@ -83,6 +83,7 @@ pub(crate) mod sasl_handshake;
 pub(crate) mod sync_group;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
+pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 pub(crate) mod update_raft_voter;
 pub(crate) mod vote;
@@ -225,7 +226,7 @@ apis! {
     Broker metadata(metadata, controller) metadata_request::MetadataRequest 0..=13;
     Both sasl_handshake() sasl_handshake_request::SaslHandshakeRequest 0..=1;
     Both sasl_authenticate() sasl_authenticate_request::SaslAuthenticateRequest 0..=2;
-    Both api_versions(metadata, controller) api_versions_request::ApiVersionsRequest 0..=4;
+    Both api_versions(metadata, controller) api_versions_request::ApiVersionsRequest 0..=5;
     Both create_topics(controller) create_topics_request::CreateTopicsRequest 2..=7;
     Both delete_topics(controller) delete_topics_request::DeleteTopicsRequest 1..=6;
     Broker delete_records(metadata, partitions) delete_records_request::DeleteRecordsRequest 0..=2;
@@ -261,6 +262,7 @@ apis! {
     Broker describe_transactions(metadata, coordinators) describe_transactions_request::DescribeTransactionsRequest 0..=0;
     Broker list_transactions(coordinators) list_transactions_request::ListTransactionsRequest 0..=2;
     Both unregister_broker(controller) unregister_broker_request::UnregisterBrokerRequest 0..=0;
+    Both unregister_controller(controller) unregister_controller_request::UnregisterControllerRequest 0..=0;
     Both add_raft_voter(controller) add_raft_voter_request::AddRaftVoterRequest 0..=1;
     Both remove_raft_voter(controller) remove_raft_voter_request::RemoveRaftVoterRequest 0..=0;
     Controller fetch_metadata_log(controller) fetch_request::FetchRequest 4..=18;
@@ -285,11 +287,11 @@ apis! {
     Broker sync_group(coordinators) sync_group_request::SyncGroupRequest 0..=5;
     Broker describe_groups(coordinators) describe_groups_request::DescribeGroupsRequest 0..=6;
     Broker list_groups(coordinators) list_groups_request::ListGroupsRequest 0..=5;
-    Broker delete_groups(coordinators) delete_groups_request::DeleteGroupsRequest 0..=2;
+    Broker delete_groups(coordinators) delete_groups_request::DeleteGroupsRequest 0..=3;
     Broker offset_delete(metadata, coordinators) offset_delete_request::OffsetDeleteRequest 0..=0;
     Broker consumer_group_heartbeat(process, metadata, coordinators) consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest 0..=1;
     Broker consumer_group_describe(metadata, coordinators) consumer_group_describe_request::ConsumerGroupDescribeRequest 0..=1;
-    Broker txn_offset_commit(metadata, partitions, coordinators) txn_offset_commit_request::TxnOffsetCommitRequest 0..=5;
+    Broker txn_offset_commit(metadata, partitions, coordinators) txn_offset_commit_request::TxnOffsetCommitRequest 0..=6;
     Broker write_txn_markers(coordinators) write_txn_markers_request::WriteTxnMarkersRequest 1..=2;
     Broker get_telemetry_subscriptions(process, metadata) get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest 0..=0;
     Broker push_telemetry(process, metadata) push_telemetry_request::PushTelemetryRequest 0..=0;

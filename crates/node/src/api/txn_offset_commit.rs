@@ -1,8 +1,8 @@
-//! TxnOffsetCommit (key 28, v0–5): commits offsets of a group as part of a transaction. They take effect when the
+//! TxnOffsetCommit (key 28, v0–6): commits offsets of a group as part of a transaction. They take effect when the
 //! transaction is committed.
 //!
 //! From v5 on, this request also adds the group's offsets to the transaction. Older producers have done that with
-//! AddOffsetsToTxn.
+//! AddOffsetsToTxn. From v6 on, topics are named by id (KIP-1319).
 //!
 //! The offsets are written to `__consumer_offsets` as a transactional batch of the producer. So the transaction is
 //! verified first, as for Produce, and its marker later decides whether they count.
@@ -15,10 +15,10 @@ use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Metadata, Partitions, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
+use ottla_base::types::{ErrorCode, NO_PRODUCER_ID, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, answer_to_transactional_commit};
-use ottla_decisions::metadata::Image;
+use ottla_decisions::metadata::{Image, Topic};
 use ottla_schema::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -29,6 +29,9 @@ use std::sync::Arc;
 
 /// First version whose producers retry after COORDINATOR_LOAD_IN_PROGRESS. Older ones treat it as fatal.
 const KNOWS_LOADING: i16 = 2;
+const FIRST_VERSION_WITH_IDS: i16 = 6;
+/// First version whose producers know the errors of the consumer group protocol.
+const KNOWS_MEMBER_EPOCHS: i16 = 6;
 /// Batches that a group coordinator writes have no sequence numbers.
 const NO_SEQUENCE: i32 = -1;
 
@@ -47,16 +50,12 @@ pub async fn handle(
         return denied(request, ErrorCode::GroupAuthorizationFailed);
     }
     let image = metadata.image();
-    let mut answered: Rows<CompactString, TxnOffsetCommitResponseTopic> = Rows::default();
+    let mut answered = Answered::default();
     let asked = std::mem::take(&mut request.topics);
-    for topic in asked {
-        let (known, missing) = if cx.allows(Operation::Read, Resource::Topic(&topic.name)) {
-            known(&image, topic)
-        } else {
-            (
-                TxnOffsetCommitRequestTopic::default(),
-                refused(topic, ErrorCode::TopicAuthorizationFailed),
-            )
+    for mut topic in asked {
+        let (known, missing) = match identify(cx, &image, &mut topic) {
+            Ok(found) => split(found, topic),
+            Err(error) => (TxnOffsetCommitRequestTopic::default(), refused(topic, error)),
         };
         if !missing.partitions.is_empty() {
             merge(&mut answered, missing);
@@ -69,12 +68,7 @@ pub async fn handle(
         let request = Arc::new(request);
         let judged = commit(cx, partitions, coordinators, &image, &request)
             .await
-            .map_err(|error| match error {
-                ErrorCode::CoordinatorLoadInProgress if cx.prefix.version < KNOWS_LOADING => {
-                    ErrorCode::CoordinatorNotAvailable
-                }
-                error => error,
-            });
+            .map_err(|error| for_version(error, cx.prefix.version));
         let response = answer_to_transactional_commit(&metadata.config(), &request, judged);
         if answered.is_empty() {
             return response;
@@ -88,21 +82,48 @@ pub async fn handle(
     }
 }
 
+/// Finds the topic, checks that the client may read it, and fills in its name or id, whichever the request lacks.
+fn identify<'a>(
+    cx: &Context,
+    image: &'a Image,
+    topic: &mut TxnOffsetCommitRequestTopic,
+) -> Result<&'a Topic, ErrorCode> {
+    if cx.prefix.version >= FIRST_VERSION_WITH_IDS {
+        let found = image.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        topic.name = found.name.clone();
+    }
+    if !cx.allows(Operation::Read, Resource::Topic(&topic.name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    let found = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    topic.topic_id = found.id;
+    Ok(found)
+}
+
 /// Returns the existing partitions of a topic, and the response for the missing ones.
-fn known(
-    image: &Image,
+fn split(
+    found: &Topic,
     topic: TxnOffsetCommitRequestTopic,
 ) -> (TxnOffsetCommitRequestTopic, TxnOffsetCommitResponseTopic) {
-    let found = image.topic(&topic.name);
-    let exists = |partition: &TxnOffsetCommitRequestPartition| {
-        found.is_some_and(|found| found.partition(partition.partition_index).is_some())
-    };
+    let exists = |partition: &TxnOffsetCommitRequestPartition| found.partition(partition.partition_index).is_some();
     let (here, missing): (Vec<_>, Vec<_>) = topic.partitions.into_iter().partition(exists);
     let with = |partitions| TxnOffsetCommitRequestTopic {
         name: topic.name.clone(),
+        topic_id: topic.topic_id,
         partitions,
     };
     (with(here), refused(with(missing), ErrorCode::UnknownTopicOrPartition))
+}
+
+/// Replaces an error that producers of this version do not expect.
+fn for_version(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        ErrorCode::CoordinatorLoadInProgress if version < KNOWS_LOADING => ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch if version < KNOWS_MEMBER_EPOCHS => {
+            ErrorCode::IllegalGeneration
+        }
+        error => error,
+    }
 }
 
 fn refused(topic: TxnOffsetCommitRequestTopic, error: ErrorCode) -> TxnOffsetCommitResponseTopic {
@@ -116,6 +137,7 @@ fn refused(topic: TxnOffsetCommitRequestTopic, error: ErrorCode) -> TxnOffsetCom
     TxnOffsetCommitResponseTopic {
         partitions: partitions.collect(),
         name: topic.name,
+        topic_id: topic.topic_id,
     }
 }
 
@@ -127,13 +149,17 @@ fn denied(request: TxnOffsetCommitRequest, error: ErrorCode) -> TxnOffsetCommitR
     }
 }
 
+/// The rows of the response, by topic id and name. A topic that does not exist has only one of the two.
+type Answered = Rows<(Uuid, CompactString), TxnOffsetCommitResponseTopic>;
+
 /// Adds results to the row of their topic.
-fn merge(answered: &mut Rows<CompactString, TxnOffsetCommitResponseTopic>, topic: TxnOffsetCommitResponseTopic) {
+fn merge(answered: &mut Answered, topic: TxnOffsetCommitResponseTopic) {
     let empty = || TxnOffsetCommitResponseTopic {
         name: topic.name.clone(),
+        topic_id: topic.topic_id,
         partitions: Vec::new(),
     };
-    let row = answered.row(topic.name.clone(), empty);
+    let row = answered.row((topic.topic_id, topic.name.clone()), empty);
     row.partitions.extend(topic.partitions);
 }
 

@@ -9,10 +9,9 @@ use ottla_base::record::compress::Compression;
 use ottla_base::record::control::{ControlType, control_batch, kraft_version, snapshot_footer, snapshot_header};
 use ottla_base::record::{BatchBuilder, BatchSpec};
 use ottla_base::types::{Offset, Timestamp};
-use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
+use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::epoch::{VoterSet, voter};
 use ottla_schema::voters_record;
-use ottla_schema::writer::TooLong;
 
 /// Formats a record like Kafka's storage tool, but hides the keys of credentials.
 pub fn shown(record: &MetadataRecord) -> String {
@@ -42,34 +41,40 @@ fn at(base_offset: Offset) -> BatchSpec {
     }
 }
 
-fn footer(offset: Offset, now: Timestamp) -> Bytes {
-    control_batch(at(offset), now, &[(ControlType::SnapshotFooter, snapshot_footer())])
+/// The content of `bootstrap.checkpoint`: the first records of a new cluster, which are already encoded.
+pub fn bootstrap(records: &[Bytes], now: Timestamp) -> Vec<u8> {
+    file(&[(ControlType::SnapshotHeader, snapshot_header(0))], records, now)
 }
 
-/// The content of `bootstrap.checkpoint`: the first records of a new cluster.
-pub fn bootstrap(records: &[MetadataRecord], release: MetadataVersion, now: Timestamp) -> Result<Vec<u8>, TooLong> {
-    let mut data = BatchBuilder::new(at(1));
-    for record in records {
-        data.push(now, None, Some(&record.encode(release)?), &[]);
+/// The first snapshot of the metadata log. It has the voters if they are stored in the log (KIP-853), and the first
+/// records if there is no `bootstrap.checkpoint` (KIP-1170).
+pub fn first_snapshot(voters: Option<&[Voter]>, listener: &str, records: &[Bytes], now: Timestamp) -> Vec<u8> {
+    let mut head = vec![(ControlType::SnapshotHeader, snapshot_header(now))];
+    if let Some(voters) = voters {
+        let VoterSet(voters) = VoterSet::of(voters.iter().map(|voter| recorded(voter, listener)));
+        head.push((ControlType::KraftVersion, kraft_version(1)));
+        head.push((ControlType::KraftVoters, voters));
     }
-    let head = control_batch(at(0), now, &[(ControlType::SnapshotHeader, snapshot_header(0))]);
-    let foot = footer(1 + records.len() as Offset, now);
-    Ok([head, data.finish(Compression::NONE), foot].concat())
+    file(&head, records, now)
 }
 
-/// The first snapshot of the metadata log if the quorum is dynamic, so that its voters are stored in the log (KIP-853).
-pub fn first_snapshot(voters: &[Voter], listener: &str, now: Timestamp) -> Vec<u8> {
-    let VoterSet(voters) = VoterSet::of(voters.iter().map(|voter| recorded(voter, listener)));
-    let records = [
-        (ControlType::SnapshotHeader, snapshot_header(now)),
-        (ControlType::KraftVersion, kraft_version(1)),
-        (ControlType::KraftVoters, voters),
-    ];
-    [
-        control_batch(at(0), now, &records),
-        footer(records.len() as Offset, now),
-    ]
-    .concat()
+/// A batch with the control records in `head`, a batch with the metadata records if there are any, and the footer.
+fn file(head: &[(ControlType, Bytes)], records: &[Bytes], now: Timestamp) -> Vec<u8> {
+    let mut batches = vec![control_batch(at(0), now, head)];
+    if !records.is_empty() {
+        let mut data = BatchBuilder::new(at(head.len() as Offset));
+        for record in records {
+            data.push(now, None, Some(record), &[]);
+        }
+        batches.push(data.finish(Compression::NONE));
+    }
+    let end = at((head.len() + records.len()) as Offset);
+    batches.push(control_batch(
+        end,
+        now,
+        &[(ControlType::SnapshotFooter, snapshot_footer())],
+    ));
+    batches.concat()
 }
 
 /// A voter as the voters record stores it, with one endpoint on the given listener.
@@ -86,6 +91,7 @@ fn recorded(given: &Voter, listener: &str) -> voters_record::Voter {
 mod tests {
     use super::*;
     use ottla_base::types::Uuid;
+    use ottla_decisions::metadata::MetadataVersion;
     use ottla_schema::feature_level_record::FeatureLevelRecord;
 
     fn bytes(hex: &str) -> Vec<u8> {
@@ -105,7 +111,7 @@ mod tests {
             host: "localhost".into(),
             port: 19_593,
         };
-        let ours = first_snapshot(&[voter], "Controller", 0x0000_01a1_ff55_d3a9);
+        let ours = first_snapshot(Some(&[voter]), "Controller", &[], 0x0000_01a1_ff55_d3a9);
         let theirs = bytes(
             "0000000000000000 0000009a 00000000 02 cff7bb87 0020 00000002 000001a1ff55d3a9 000001a1ff55d3a9
              ffffffffffffffff ffff ffffffff 00000003
@@ -146,7 +152,10 @@ mod tests {
              ffffffffffffffff ffff ffffffff 00000001 1a 00 00 00 08 00000004 06 0000 00 00",
         );
         assert_eq!(
-            without_times(&bootstrap(&records, MetadataVersion::LATEST, 0).unwrap()),
+            without_times(&bootstrap(
+                &records.map(|record| record.encode(MetadataVersion::DEFAULT).unwrap()),
+                0
+            )),
             without_times(&theirs)
         );
     }

@@ -29,7 +29,7 @@ pub fn release_of_name(name: &str, unstable: bool) -> Result<MetadataVersion, Fo
     } else {
         MetadataVersion::LATEST
     };
-    // An unfinished release can only be named by one of its levels, such as "4.4-IV0".
+    // An unfinished release can only be named by one of its levels, such as "4.5-IV0".
     let named = |release: &MetadataVersion| is_stable(*release) || release.name() == name;
     let found = MetadataVersion::from_release(name)
         .filter(|release| *release <= newest)
@@ -81,7 +81,7 @@ pub static FEATURES: [Feature; 6] = [
     },
     Feature {
         name: feature::SHARE_VERSION,
-        comes_with: &[MetadataVersion(28)],
+        comes_with: &[MetadataVersion(28), MetadataVersion(31)],
         needs: None,
     },
     Feature {
@@ -132,7 +132,7 @@ impl Feature {
 /// The options for formatting that concern features.
 #[derive(Clone, Debug, Default)]
 pub struct Wishes {
-    /// `--release-version`; `None` for the latest release.
+    /// `--release-version`; `None` for the default release.
     pub release: Option<MetadataVersion>,
     /// Levels from `--feature`, by name. Features that are not listed get the default of the release.
     pub levels: BTreeMap<String, i16>,
@@ -170,7 +170,7 @@ pub fn decide(wishes: &Wishes) -> Result<(MetadataVersion, BTreeMap<String, i16>
     Ok((release, levels))
 }
 
-/// The release: from `--release-version`, from a level for `metadata.version`, or else the latest one.
+/// The release: from `--release-version`, from a level for `metadata.version`, or else the default one.
 fn decide_release(wishes: &Wishes) -> Result<MetadataVersion, FormatError> {
     let release = match (wishes.levels.get(feature::METADATA_VERSION), wishes.release) {
         (Some(_), Some(_)) => {
@@ -181,7 +181,7 @@ fn decide_release(wishes: &Wishes) -> Result<MetadataVersion, FormatError> {
         (Some(level), None) => release_of_level(*level)?,
         (None, Some(release)) => release,
         (None, None) if wishes.unstable => MetadataVersion::LATEST_UNSTABLE,
-        (None, None) => MetadataVersion::LATEST,
+        (None, None) => MetadataVersion::DEFAULT,
     };
     if is_stable(release) || wishes.unstable {
         Ok(release)
@@ -238,6 +238,7 @@ mod tests {
     fn the_release_version_determines_the_feature_levels() {
         // Order of the levels: eligible.leader.replicas, group, kraft, metadata, share, streams, transaction.
         for (name, levels) in [
+            ("4.4", "1 1 1 33 2 1 2"),
             ("4.3", "1 1 1 30 1 1 2"),
             ("4.0.1", "0 1 1 25 0 0 2"),
             ("3.7", "0 0 1 19 0 0 0"),
@@ -261,7 +262,7 @@ mod tests {
                 unstable: true,
                 ..wishes(&[])
             }),
-            Ok("1 1 1 31 1 1 2".to_owned())
+            Ok("1 1 1 34 2 1 2".to_owned())
         );
     }
 
@@ -269,12 +270,12 @@ mod tests {
     fn invalid_feature_levels_are_rejected_with_the_error_messages_of_kafka() {
         for (levels, said) in [
             (
-                vec![("metadata.version", 31)],
-                "metadata.version 4.4-IV0 is not yet stable.",
+                vec![("metadata.version", 34)],
+                "metadata.version 4.5-IV0 is not yet stable.",
             ),
             (
                 vec![("metadata.version", 6)],
-                "No MetadataVersion with feature level 6. Valid feature levels are from 7 to 31.",
+                "No MetadataVersion with feature level 6. Valid feature levels are from 7 to 34.",
             ),
             (
                 vec![("foo", 1)],
@@ -309,16 +310,23 @@ mod tests {
 
     #[test]
     fn release_names_are_converted_to_metadata_versions() {
-        for (name, level) in [("3.3", 7), ("3.3.2", 7), ("4.2", 29), ("4.2-IV0", 28), ("4.4-IV0", 31)] {
+        for (name, level) in [
+            ("3.3", 7),
+            ("3.3.2", 7),
+            ("4.2", 29),
+            ("4.2-IV0", 28),
+            ("4.4", 33),
+            ("4.5-IV0", 34),
+        ] {
             assert_eq!(
                 release_of_name(name, true).map(|release| release.0),
                 Ok(level),
                 "{name}"
             );
         }
-        for name in ["4.4", "9.9", "", "4", "4.3-IV9"] {
+        for name in ["4.5", "9.9", "", "4", "4.3-IV9"] {
             assert!(release_of_name(name, true).is_err(), "{name}");
         }
-        assert!(release_of_name("4.4-IV0", false).is_err_and(|error| error.0.ends_with("4.2-IV1, 4.3-IV0")));
+        assert!(release_of_name("4.5-IV0", false).is_err_and(|error| error.0.ends_with("4.4-IV1, 4.4-IV2")));
     }
 }

@@ -1,13 +1,15 @@
 //! Formats log dirs according to a plan, unless they are formatted already.
 //!
 //! Each folder gets `bootstrap.checkpoint` and `meta.properties`. With a dynamic quorum, the folder of the metadata log
-//! also gets the first snapshot, which names the voters.
+//! also gets the first snapshot, which names the voters. From release 4.4 on there is always a first snapshot, and it
+//! replaces `bootstrap.checkpoint`.
 
 use crate::format::error::FormatError;
 use crate::format::plan::Plan;
 use crate::format::{World, checkpoint, date};
+use bytes::Bytes;
 use ottla_base::system::crash_point;
-use ottla_base::types::{NodeId, Uuid};
+use ottla_base::types::{NodeId, Timestamp, Uuid};
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
@@ -174,19 +176,28 @@ fn format_one(
         directory_id: Some(directory_id),
     };
     let path = Path::new(folder);
-    let bootstrap = checkpoint::bootstrap(&plan.records, plan.release, world.now).map_err(io::Error::other);
     let written = fs::create_dir_all(path)
-        .and_then(|()| replace(&path.join(BOOTSTRAP_FILE), &bootstrap?, true))
-        .and_then(|()| match voters {
-            Some(voters) => write_snapshot(
-                path,
-                &checkpoint::first_snapshot(voters, &plan.controller_listener, world.now),
-            ),
-            None => Ok(()),
-        })
+        .and_then(|()| write_checkpoints(plan, folder, world.now))
         // This file is written last, because a folder that has it counts as formatted.
         .and_then(|()| meta_properties::write(path, &properties, &date::java_date(world.now)));
     written.map_err(|error| FormatError(format!("Error while writing meta.properties file {folder}: {error}")))
+}
+
+/// Writes the first records and the first voters, in the files in which the plan's release expects them.
+fn write_checkpoints(plan: &Plan, folder: &str, now: Timestamp) -> io::Result<()> {
+    let path = Path::new(folder);
+    let records = plan.records.iter().map(|record| record.encode(plan.release));
+    let mut records: Vec<Bytes> = records.collect::<Result<_, _>>().map_err(io::Error::other)?;
+    if !plan.release.bootstraps_from_snapshot() {
+        replace(&path.join(BOOTSTRAP_FILE), &checkpoint::bootstrap(&records, now), true)?;
+        records.clear();
+    }
+    let voters = plan.voters.as_deref();
+    if folder != plan.metadata_folder || (voters.is_none() && records.is_empty()) {
+        return Ok(());
+    }
+    let snapshot = checkpoint::first_snapshot(voters, &plan.controller_listener, &records, now);
+    write_snapshot(path, &snapshot)
 }
 
 /// A new directory id that no formatted folder of this node has.

@@ -24,7 +24,7 @@ pub struct Plan {
     pub controller_listener: String,
     /// The `metadata.version` with which the cluster begins.
     pub release: MetadataVersion,
-    /// The content of `bootstrap.checkpoint`: the feature levels, and any SCRAM credentials.
+    /// The first records of the cluster: the feature levels, and any SCRAM credentials.
     pub records: Vec<MetadataRecord>,
     /// The first voters of the metadata log, if they are stored in the log (KIP-853).
     pub voters: Option<Vec<Voter>>,

@@ -39,7 +39,7 @@ fn level(controller: &Controller, records: &[MetadataRecord]) -> MetadataVersion
     let known = controller.image().metadata_version();
     known
         .or(brought.map(MetadataVersion))
-        .unwrap_or(MetadataVersion::LATEST)
+        .unwrap_or(MetadataVersion::DEFAULT)
 }
 
 impl QuorumHandle {

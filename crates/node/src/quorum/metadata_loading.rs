@@ -36,6 +36,10 @@ impl Cluster {
         let mut cluster = Cluster::default();
         let (mut count, mut wrong) = (0, None);
         let head = read_snapshot(bytes, |value| {
+            // The records of this snapshot were never committed: see `bootstrap_records`.
+            if id == SnapshotId::FORMATTED {
+                return;
+            }
             let place = format_args!("{count} of {}", id.file_name());
             let applied = cluster.apply_value(value, (id.end_offset - 1, id.epoch), &place);
             wrong = wrong.take().or(applied.err());
@@ -159,20 +163,32 @@ impl Loaded {
     }
 }
 
-/// The records in `bootstrap.checkpoint`, which formatting has left next to the metadata folder.
+/// The records with which a new cluster begins. Formatting has left them in the first snapshot (KIP-1170), or before
+/// Kafka 4.4 in `bootstrap.checkpoint` next to the metadata folder.
 pub fn bootstrap_records(folder: &Path) -> Result<Vec<MetadataRecord>, StoreError> {
+    if let Some(bytes) = snapshots::read_first(folder)? {
+        let records = records_in(&bytes, "the first snapshot cannot be read")?;
+        if !records.is_empty() {
+            return Ok(records);
+        }
+    }
     let bytes = folder.parent().map(snapshots::read_bootstrap).transpose()?.flatten();
     let bytes = bytes.ok_or_else(|| StoreError::of("it is empty, and bootstrap.checkpoint is missing".into()))?;
+    records_in(&bytes, "bootstrap.checkpoint cannot be read")
+}
+
+/// Decodes all metadata records of a snapshot file. An error begins with the text `failure`.
+fn records_in(bytes: &[u8], failure: &'static str) -> Result<Vec<MetadataRecord>, StoreError> {
     let mut records = Vec::new();
     let mut wrong = None;
-    let head = read_snapshot(&bytes, |value| match MetadataRecord::decode(value) {
+    let head = read_snapshot(bytes, |value| match MetadataRecord::decode(value) {
         Ok(record) => records.push(record),
         Err(error) => wrong = Some(error),
     });
     match (head, wrong) {
         (Ok(_), None) => Ok(records),
-        (Err(error), _) => Err(StoreError::new("bootstrap.checkpoint cannot be read", error)),
-        (_, Some(error)) => Err(StoreError::new("bootstrap.checkpoint cannot be read", error)),
+        (Err(error), _) => Err(StoreError::new(failure, error)),
+        (_, Some(error)) => Err(StoreError::new(failure, error)),
     }
 }
 

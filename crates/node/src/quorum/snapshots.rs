@@ -51,7 +51,16 @@ pub fn read(folder: &Path, id: SnapshotId) -> io::Result<Vec<u8>> {
 
 /// Reads `bootstrap.checkpoint`; `None` if it does not exist. It has no effect once its records are in the log.
 pub fn read_bootstrap(folder: &Path) -> io::Result<Option<Vec<u8>>> {
-    match read_file(&folder.join(BOOTSTRAP)) {
+    read_if_present(&folder.join(BOOTSTRAP))
+}
+
+/// Reads the snapshot that formatting has written; `None` if it does not exist.
+pub fn read_first(folder: &Path) -> io::Result<Option<Vec<u8>>> {
+    read_if_present(&folder.join(SnapshotId::FORMATTED.file_name()))
+}
+
+fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match read_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
     }

@@ -257,6 +257,7 @@ impl Client {
         let request = ApiVersionsRequest {
             client_software_name: env!("CARGO_PKG_NAME").into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..ApiVersionsRequest::default()
         };
         let served: ApiVersionsResponse = self.ask("apiVersions", To::Node(broker), &request).await?;
         Failure::check(served.error_code, None)?;

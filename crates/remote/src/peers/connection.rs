@@ -146,6 +146,7 @@ impl Connection {
         let request = ApiVersionsRequest {
             client_software_name: env!("CARGO_PKG_NAME").into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..ApiVersionsRequest::default()
         };
         self.call(&request, API_VERSIONS, patience).await
     }

@@ -10,7 +10,7 @@ use crate::group::records::Record;
 use crate::group::size::LONGEST_TEXT;
 use crate::group::turn::Turn;
 use ottla_base::config::BrokerConfig;
-use ottla_base::types::{ErrorCode, Uuid};
+use ottla_base::types::ErrorCode;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 use ottla_schema::txn_offset_commit_request::{TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition};
 use ottla_schema::txn_offset_commit_response::{
@@ -19,7 +19,7 @@ use ottla_schema::txn_offset_commit_response::{
 
 impl Groups {
     /// Handles TxnOffsetCommit. The records become pending offsets when they are applied as part of the producer's
-    /// transaction.
+    /// transaction. Each topic of the request must have both its name and its id.
     pub(in crate::group) fn commit_in_transaction(
         &self,
         turn: &mut Turn<'_>,
@@ -28,7 +28,7 @@ impl Groups {
         if request.group_id.len() > LONGEST_TEXT {
             return Err(ErrorCode::InvalidGroupId);
         }
-        let (member, generation) = (&*request.member_id, request.generation_id);
+        let (member, generation) = (&*request.member_id, request.generation_id_or_member_epoch);
         let instance = request.group_instance_id.as_deref();
         match self.groups.get(&request.group_id) {
             Some(Group::Classic(group)) => group.check_transactional_commit(member, instance, generation)?,
@@ -40,32 +40,22 @@ impl Groups {
                     is_transactional: true,
                     api_version: 0,
                 };
-                let permit = group.may_commit(&committer);
-                let permit = permit.map_err(|refusal| as_generation(refusal.error))?;
-                check_partitions(turn, &permit, request)?;
+                let permit = group.may_commit(&committer).map_err(|refusal| refusal.error)?;
+                check_partitions(&permit, request)?;
             }
             None if generation < 0 => {}
-            None => return Err(ErrorCode::IllegalGeneration),
+            None => return Err(ErrorCode::GroupIdNotFound),
         }
         write(turn, request)
     }
 }
 
-/// Producers do not know member epochs, so they get the error of the classic protocol.
-fn as_generation(error: ErrorCode) -> ErrorCode {
-    match error {
-        ErrorCode::StaleMemberEpoch => ErrorCode::IllegalGeneration,
-        error => error,
-    }
-}
-
-/// Checks each partition. The request contains topic names, but assignments contain topic ids.
-fn check_partitions(turn: &Turn<'_>, permit: &Permit<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
+/// Checks that the member may commit for each partition.
+fn check_partitions(permit: &Permit<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     for topic in &request.topics {
-        let id = turn.world.image.topic_id(&topic.name).unwrap_or(Uuid::ZERO);
         for partition in &topic.partitions {
-            let checked = permit.check(&topic.name, id, partition.partition_index);
-            checked.map_err(|refusal| as_generation(refusal.error))?;
+            let checked = permit.check(&topic.name, topic.topic_id, partition.partition_index);
+            checked.map_err(|refusal| refusal.error)?;
         }
     }
     Ok(())
@@ -75,7 +65,6 @@ fn check_partitions(turn: &Turn<'_>, permit: &Permit<'_>, request: &TxnOffsetCom
 fn write(turn: &mut Turn<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     let (world, now) = (turn.world, turn.now());
     let records = request.topics.iter().flat_map(|topic| {
-        let topic_id = world.image.topic_id(&topic.name).unwrap_or(Uuid::ZERO);
         let partitions = topic.partitions.iter();
         let kept = partitions.filter(|partition| !is_too_long(&world.config, partition.committed_metadata.as_deref()));
         kept.map(move |partition| {
@@ -85,7 +74,7 @@ fn write(turn: &mut Turn<'_>, request: &TxnOffsetCommitRequest) -> Result<(), Er
                 metadata: partition.committed_metadata.clone().unwrap_or_default(),
                 commit_timestamp: now,
                 expire_timestamp: -1,
-                topic_id,
+                topic_id: topic.topic_id,
             };
             let key = key(&request.group_id, &topic.name, partition.partition_index);
             Record::Offset(key, Some(value))
@@ -106,6 +95,7 @@ pub fn answer_to_transactional_commit(
     };
     let topics = request.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name.clone(),
+        topic_id: topic.topic_id,
         partitions: topic.partitions.iter().map(row).collect(),
     });
     TxnOffsetCommitResponse {

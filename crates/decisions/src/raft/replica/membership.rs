@@ -240,6 +240,7 @@ impl Replica {
                 let request = Request::ApiVersions(ApiVersionsRequest {
                     client_software_name: "ottla".into(),
                     client_software_version: env!("CARGO_PKG_VERSION").into(),
+                    ..ApiVersionsRequest::default()
                 });
                 if let Some(to) = address_on(&voter.endpoints, &self.settings.listener) {
                     self.call(Lane::NewVoter, to, request);

@@ -34,10 +34,11 @@ pub fn request(member: &str, generation_id: i32, committed_offset: i64) -> TxnOf
     let topic = TxnOffsetCommitRequestTopic {
         name: "t".into(),
         partitions: vec![partition],
+        ..Default::default()
     };
     TxnOffsetCommitRequest {
         group_id: "g".into(),
-        generation_id,
+        generation_id_or_member_epoch: generation_id,
         member_id: member.into(),
         topics: vec![topic],
         ..Default::default()
@@ -148,7 +149,7 @@ fn transactional_offset_commits_with_a_wrong_member_or_generation_are_refused() 
     let mut driver = Driver::new();
     assert_eq!(
         commit_as(&mut driver, 5, request("", 0, 1)),
-        ErrorCode::IllegalGeneration,
+        ErrorCode::GroupIdNotFound,
         "there is no group"
     );
     let (member, joining) = driver.arrive();
