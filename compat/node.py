@@ -162,7 +162,9 @@ TOOLBOX = Toolbox()
 class Node:
     """A folder in the layout of `kafka broker start`, and its current broker process."""
 
-    def __init__(self, name, ottla, *properties):
+    def __init__(self, name, ottla, *properties, release=None):
+        # Kafka's broker is of this release. The tools stay those of the usual one.
+        self.release, self.of_release = release, {"KAFKA_VERSION": release} if release else {}
         self.name, self.ottla, self.port, self.own = name, ottla, free_ports(), [*PROPERTIES, *properties]
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"folders-{name}-"))
         self.home, self.bootstrap = self.folder / "node-1", f"127.0.0.1:{self.port}"
@@ -181,7 +183,7 @@ class Node:
 
     def start_kafka(self):
         done = subprocess.run([KAFKA, "broker", "start", self.folder, "--port", str(self.port), *self.own],
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=os.environ | self.of_release)
         assert done.returncode == 0, f"Kafka does not start: {done.stdout[-1500:]}"
 
     def stop_kafka(self, kill=False):
@@ -254,6 +256,8 @@ class Node:
                  "cluster list-endpoints --bootstrap-server BROKER", "log-dirs --bootstrap-server BROKER --describe"]
         tools += [f"configs --bootstrap-server BROKER --describe --entity-type {entity}" for entity in
                   ("topics", "topics --entity-name codecs --all", "brokers", "brokers --entity-name 1 --all", "users", "clients")]
+        if self.release:  # Releases know different configs.
+            tools = [call for call in tools if not call.endswith("--all")]
         seen = dict(zip(tools, map(normal, self.tools(*tools)))) | {f"records of {t}": r for t, r in self.records().items()}
         return seen
 
@@ -291,10 +295,15 @@ class Node:
         for snapshot in snapshots[-1:]:  # This tool leaves threads behind, so it gets its own JVM.
             for _ in range(5):  # It answers before it has read the whole snapshot.
                 shown = subprocess.run([KAFKA, "cmd", "metadata-shell", "--snapshot", snapshot, "ls", "/image/topics/byName"],
-                                       stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60).stdout
+                                       stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60, env=os.environ | self.of_release).stdout
                 if "codecs" in shown.split():
                     break
             self.check("codecs" in shown.split(), f"{step}: metadata-shell", shown)
+
+
+def without_latest_level(text):
+    """Removes the highest supported metadata.version from the output of `features describe`, because Ottla's is that of Kafka 4.4."""
+    return re.sub(r"(Feature: metadata\.version\s.*SupportedMaxVersion: ).*?(?=FinalizedVersionLevel)", r"\1", text)
 
 
 def normal(text):
@@ -305,5 +314,5 @@ def normal(text):
             for at in json.loads(line)["brokers"]:
                 lines += sorted(json.dumps(part, sort_keys=True) for folder in at["logDirs"] for part in folder["partitions"])
         elif not re.match(r"\[[-\d]+ [:,\d]+\] WARN \[AdminClient|Feature: (share|streams)\.version|\d+ .*(Leader|Observer)|(LeaderEpoch|HighWatermark|MaxFollower\w+): ", line):
-            lines.append(re.sub(r"\s+Epoch: \d+", "", line))
+            lines.append(re.sub(r"\s+Epoch: \d+", "", without_latest_level(line)))
     return sorted(lines)
