@@ -121,6 +121,9 @@ impl Recreator {
                     let code = topic.map(|topic| topic.error_code);
                     self.history.note(format_args!("{NAME} has no id yet: {code:?}"));
                     sleep(Duration::from_millis(100)).await;
+                    // A controller that does not know yet that it was replaced may have said that the old topic exists,
+                    // as Kafka's does.
+                    topics::create(NAME, 1, Vec::new()).await;
                 }
             }
         }
