@@ -310,3 +310,17 @@ fn the_newest_message_is_shown_even_if_messages_are_large() {
     }
     assert!(browser.get("/api/messages?topic=t").1.contains("large-19"));
 }
+
+#[test]
+fn a_page_of_large_messages_has_a_limited_size() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    let mut client = Client::connect(broker.address()).unwrap();
+    fill(&mut client, &["t"]);
+    for number in 0..4 {
+        let records = batch(&format!("large-{number}"), 50, 16_000, BatchSpec::default());
+        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+    }
+    let (_, page) = browser.get("/api/messages?topic=t&count=500");
+    assert!(page.contains("large-3/49/") && page.len() < 1_500_000, "{}", page.len());
+}

@@ -191,7 +191,10 @@ impl<'a> Entry<'a> {
             password: form.required("password")?.to_owned(),
         });
         let busy = |_| Response::text(429, "Too many logins at once. Try again.");
-        let _permit = sessions.logins.try_acquire().map_err(busy)?;
+        // Waits for its turn, so that a few connections with wrong passwords cannot lock everybody out.
+        let _permit = tokio::time::timeout(CONNECTING, sessions.logins.acquire())
+            .await
+            .map_err(busy)?;
         let viewer = Viewer::new(Some(credentials.clone()), request);
         match self.connect(&viewer, cluster::READING).client.brokers("login").await {
             Ok(_) => {}

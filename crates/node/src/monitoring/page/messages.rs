@@ -26,6 +26,9 @@ use std::ops::Range;
 const WITH_NAMES: i16 = 12;
 /// Maximum number of messages on the page. More would be too many to read.
 const MOST: usize = 500;
+/// A page ends once its keys, values and headers have this many bytes. A few compressed batches could otherwise become
+/// hundreds of megabytes.
+const MOST_BYTES: usize = 1 << 20;
 /// Maximum length of a key or value on the page, in bytes.
 const LONGEST: usize = 16 << 10;
 /// Maximum length of the name or value of a header, in bytes.
@@ -82,6 +85,33 @@ struct Shown {
     partition: PartitionId,
     offset: Offset,
     json: Json,
+    /// Size of the parts of this message that are shown.
+    bytes: usize,
+}
+
+impl Shown {
+    fn of(partition: PartitionId, record: &Record<'_>) -> Shown {
+        let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
+        let headers = record.headers().take(MOST_HEADERS);
+        let headers =
+            headers.map(|(name, value)| length(Some(name), LONGEST_IN_HEADER) + length(value, LONGEST_IN_HEADER));
+        Shown {
+            timestamp: record.timestamp,
+            partition,
+            offset: record.offset,
+            json: shown(partition, record),
+            bytes: length(record.key, LONGEST) + length(record.value, LONGEST) + headers.sum::<usize>(),
+        }
+    }
+}
+
+/// The length of a full page, if these messages fill one.
+fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
+    let mut bytes = 0;
+    (1..).zip(messages).find_map(|(length, message)| {
+        bytes += message.bytes;
+        (length >= count || bytes >= MOST_BYTES).then_some(length)
+    })
 }
 
 /// One page of messages. `covered` has the offsets of each partition that need not be read again, and `more` says
@@ -104,7 +134,7 @@ pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
         covered.insert(partition.index, read);
         page = merge(page, messages, query.newest_first);
         // Messages that do not fit are left for the next page.
-        for left in page.drain(query.count.min(page.len())..) {
+        for left in page.drain(full_page(&page, query.count).unwrap_or(page.len())..) {
             match covered.get_mut(&left.partition) {
                 Some(read) if query.newest_first => read.start = read.start.max(left.offset.saturating_add(1)),
                 Some(read) => read.end = read.end.min(left.offset),
@@ -209,7 +239,7 @@ impl Source<'_> {
     async fn first(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
         let (mut next, mut messages) = (range.start, Vec::new());
         for _ in 0..ROUNDS {
-            if next >= range.end || messages.len() >= count {
+            if next >= range.end || full_page(&messages, count).is_some() {
                 break;
             }
             let before = next;
@@ -217,16 +247,11 @@ impl Source<'_> {
                 // Skip unreadable records, so that the page shows the others.
                 let _ = batch.for_each_record(LARGEST_BATCH, |record| {
                     if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
-                        messages.push(Shown {
-                            timestamp: record.timestamp,
-                            partition: self.partition.index,
-                            offset: record.offset,
-                            json: shown(self.partition.index, &record),
-                        });
+                        messages.push(Shown::of(self.partition.index, &record));
                     }
-                    record.offset < range.end && messages.len() < count
+                    record.offset < range.end && full_page(&messages, count).is_none()
                 });
-                if let Some(last) = messages.last().filter(|_| messages.len() >= count) {
+                if let Some(last) = messages.last().filter(|_| full_page(&messages, count).is_some()) {
                     next = last.offset + 1;
                     break;
                 }

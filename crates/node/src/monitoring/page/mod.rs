@@ -218,6 +218,8 @@ impl From<Failure> for Response {
             ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::NetworkException => 503,
             _ => 400,
         };
-        Response::text(status, failure.to_string())
+        // The page takes an empty text for success.
+        let text = Some(failure.to_string()).filter(|text| !text.is_empty());
+        Response::text(status, text.unwrap_or_else(|| failure.code.text().into()))
     }
 }
