@@ -179,10 +179,13 @@ impl Recreator {
         let mut all = read_from(&mut self.client, &source, 0, &self.history)
             .await
             .unwrap_or_default();
-        // A new leader learns the high watermark only from its followers' fetches. The first read may have waited
-        // for the end of an outage, so the time is counted from here.
-        let began = Instant::now();
+        // A new leader learns the high watermark only from its followers' fetches, and only with enough of them in sync.
+        // So the time is counted from the last fault.
+        let (mut began, mut faults) = (Instant::now(), self.history.faults().len());
         while !life.is_in(&all) && began.elapsed() < PATIENCE {
+            if std::mem::replace(&mut faults, self.history.faults().len()) != faults {
+                began = Instant::now();
+            }
             sleep(Duration::from_millis(500)).await;
             all = read_from(&mut self.client, &source, 0, &self.history)
                 .await
