@@ -5,9 +5,18 @@ use crate::cluster::CONTROLLER;
 use crate::controllers;
 use crate::controllers::{quota_of, set_quota};
 use crate::log_dirs;
-use crate::stories::{CLUSTER, PATIENCE, Stage, Story, THREE_CONTROLLERS, story};
+use crate::replicas::flushed_end;
+use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, THREE_CONTROLLERS, story};
 use crate::topics::LONG;
+use crate::writers::batch;
+use ottla_base::config::BrokerConfig;
+use ottla_base::record::build::BatchSpec;
 use ottla_base::system::simulated::net;
+use ottla_base::types::Uuid;
+use ottla_decisions::raft::replica::Write;
+use ottla_disk::log::LogLocation;
+use ottla_node::quorum::metadata_files::StoreSettings;
+use ottla_node::quorum::metadata_store::MetadataStore;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -23,6 +32,7 @@ pub const ALL: &[Story] = &[
     story("shortened-metadata-log", THREE_CONTROLLERS, |stage| {
         Box::pin(shortened_metadata_log(stage))
     }),
+    story("metadata-log-rolls", ALONE, |stage| Box::pin(metadata_log_rolls(stage))),
 ];
 
 /// Two controllers have a topic, and one of them loses its segments. It must not elect the third one, which lacks the
@@ -94,6 +104,30 @@ async fn shortened_metadata_log(stage: &Stage) {
     stage.write(partition, 3).await;
     stage.judge(partition).await;
     stage.expect_all_to_run().await;
+}
+
+/// A follower that catches up appends much at once. If a segment lost its end in a power failure while the next one
+/// survived, the controller would not start again.
+async fn metadata_log_rolls(stage: &Stage) {
+    let folder = Path::new("rolling").to_owned();
+    fs::create_dir(&folder).expect("a folder");
+    let small = [("internal.metadata.log.segment.bytes".to_owned(), "500".to_owned())];
+    let config = BrokerConfig::from_properties(&small.into()).expect("a valid configuration");
+    let place = LogLocation::alone(folder.clone(), "__cluster_metadata", 0, Uuid::ONE);
+    let opened = MetadataStore::open(place, StoreSettings::new(&config), 0).expect("an empty log");
+    for base_offset in 0..2 {
+        let spec = BatchSpec {
+            base_offset,
+            ..BatchSpec::default()
+        };
+        let append = Write::Append(batch(spec, &["record".into()], Some(400)));
+        opened.store.write(&append, 0).expect("room for a batch");
+    }
+    if flushed_end(&folder) != 1 {
+        stage
+            .history
+            .wrong("the second segment was created before the first one was flushed");
+    }
 }
 
 fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {

@@ -29,6 +29,10 @@ impl Log {
             return Ok(());
         };
         seal(active, writer)?;
+        if self.settings().flushes_before_roll {
+            active.flush()?;
+            replace::sync_folder(&self.path())?;
+        }
         self.snapshot_producers(writer, base)?;
         let segment = Segment::create(&self.folder, base, &self.settings().layout(), &self.place.pool)?;
         let keep = if active.size() == 0 {

@@ -64,6 +64,8 @@ impl StoreSettings {
     pub(super) fn for_log(&self) -> LogSettings {
         LogSettings {
             delete: false,
+            // A controller takes a gap for damage, and does not start.
+            flushes_before_roll: true,
             segment_bytes: self.segment_bytes,
             segment_ms: self.segment_ms,
             // Enough for a full segment. Simulations have small ones, and would spend their time on 10 MiB of zeros.
