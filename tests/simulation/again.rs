@@ -25,8 +25,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 pub const NAME: &str = "again";
-/// Longer than any host is paused or disconnected.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Time limit for acknowledged records to be readable. The high watermark may stay behind for as long as faults go on.
+const PATIENCE: Duration = Duration::from_secs(200);
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
 /// One incarnation of the topic, from its creation to its deletion.
@@ -179,13 +179,10 @@ impl Recreator {
         let mut all = read_from(&mut self.client, &source, 0, &self.history)
             .await
             .unwrap_or_default();
-        // A new leader learns the high watermark only from its followers' fetches, and only with enough of them in sync.
-        // So the time is counted from the last fault.
-        let (mut began, mut faults) = (Instant::now(), self.history.faults().len());
+        // A new leader learns the high watermark only from its followers' fetches. The first read may have waited
+        // for the end of an outage, so the time is counted from here.
+        let began = Instant::now();
         while !life.is_in(&all) && began.elapsed() < PATIENCE {
-            if std::mem::replace(&mut faults, self.history.faults().len()) != faults {
-                began = Instant::now();
-            }
             sleep(Duration::from_millis(500)).await;
             all = read_from(&mut self.client, &source, 0, &self.history)
                 .await
