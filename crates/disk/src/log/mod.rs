@@ -59,4 +59,4 @@ pub use replica::{ActiveProducer, Log, LogLocation};
 pub use settings::LogSettings;
 pub use times::TimedOffset;
 pub use verification::{Beginner, Proof};
-pub use voter_mark::{VoterMark, note_committed, without_voter_mark};
+pub use voter_mark::VoterMark;

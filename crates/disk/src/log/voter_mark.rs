@@ -4,123 +4,171 @@
 //! The other controllers rely on the records that this one has confirmed. If its log is deleted, it must not vote under
 //! the same directory id, because it could elect a controller that lacks these records.
 //!
-//! The second line says how far the log was committed, to notice a log that has lost its end. That line is not flushed,
-//! because an older value is still true.
+//! The first line has the cluster id and the directory id. The second line says how far the log was committed, to notice
+//! a log that has lost its end. That line is not flushed, because an older value is still true. A third line is there
+//! while a snapshot replaces the log.
 
-use crate::storage::replace::{read_small, remove_if_there, replace, sync};
+use crate::storage::replace::{read_small, replace, sync};
 use ottla_base::types::{LeaderEpoch, Offset, Uuid};
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 const NAME: &str = ".ottla_voter";
+const REPLACING: &str = "replacing\n";
 
-/// The mark of one voter.
+/// The epoch and the end offset of the committed records.
+type Committed = (LeaderEpoch, Offset);
+
+/// The mark of one voter. Only one exists per process, so it knows the content of the file.
 pub struct VoterMark {
     /// The folder of the metadata log.
     folder: PathBuf,
-    /// The cluster id and the directory id. After a new format with another one of them, the old mark does not count.
-    content: Vec<u8>,
-}
-
-fn path_beside(folder: &Path) -> PathBuf {
-    folder.with_file_name(NAME)
-}
-
-fn read(folder: &Path) -> Option<Vec<u8>> {
-    read_small(&path_beside(folder), 1024).ok().flatten()
-}
-
-/// The folder is flushed first, so that a power failure cannot leave the mark without a segment.
-fn write(folder: &Path, content: &[u8]) -> io::Result<()> {
-    sync(folder)?;
-    replace(&path_beside(folder), content, true)
-}
-
-/// The second line. It has a fixed length so that it can be overwritten, and a checksum.
-fn committed_line((epoch, offset): (LeaderEpoch, Offset)) -> String {
-    let text = format!("{epoch:010} {offset:019}");
-    format!("{text} {:08x}\n", crc32c::crc32c(text.as_bytes()))
-}
-
-/// The position of the second line in the file, and its values if it is intact.
-fn find_committed(content: &[u8]) -> Option<(u64, Option<(LeaderEpoch, Offset)>)> {
-    let at = content.iter().position(|byte| *byte == b'\n')? + 1;
-    let line = String::from_utf8_lossy(content.get(at..)?);
-    let mut words = line.split(' ');
-    let (epoch, offset) = (
-        words.next()?.parse().ok(),
-        words.next().and_then(|word| word.parse().ok()),
-    );
-    Some((
-        at as u64,
-        epoch.zip(offset).filter(|values| committed_line(*values) == line),
-    ))
-}
-
-/// Lets `choose` replace the epoch and the end offset of the committed records, if there is a mark.
-pub fn note_committed(
-    folder: &Path,
-    choose: impl FnOnce((LeaderEpoch, Offset)) -> (LeaderEpoch, Offset),
-) -> io::Result<()> {
-    let Some((at, known)) = read(folder).as_deref().and_then(find_committed) else {
-        return Ok(());
-    };
-    let line = committed_line(choose(known.unwrap_or_default()));
-    OpenOptions::new()
-        .write(true)
-        .open(path_beside(folder))?
-        .write_all_at(line.as_bytes(), at)
+    /// The first line. After a new format with another cluster id or directory id, the old mark does not count.
+    owner: String,
+    is_there: bool,
+    /// Whether the last process ended while a snapshot replaced the log, which may have left no segment.
+    was_replacing: bool,
+    committed: Option<Committed>,
+    /// `None` until `set` was called.
+    file: Option<File>,
 }
 
 impl VoterMark {
-    pub fn new(folder: PathBuf, cluster_id: &str, directory: Uuid) -> VoterMark {
-        let content = format!("{cluster_id} {directory}\n").into_bytes();
-        VoterMark { folder, content }
+    /// Reads the mark that an earlier process has left, if any.
+    pub fn read(folder: PathBuf, cluster_id: &str, directory: Uuid) -> VoterMark {
+        let owner = format!("{cluster_id} {directory}\n");
+        let content = read_small(&folder.with_file_name(NAME), 1024).ok().flatten();
+        let content = String::from_utf8_lossy(content.as_deref().unwrap_or_default());
+        let rest = content.strip_prefix(&owner);
+        let mut lines = rest.unwrap_or_default().split_inclusive('\n');
+        VoterMark {
+            is_there: rest.is_some(),
+            committed: lines.next().and_then(parse_committed),
+            was_replacing: lines.next() == Some(REPLACING),
+            file: None,
+            folder,
+            owner,
+        }
     }
 
     pub fn is_there(&self) -> bool {
-        read(&self.folder).is_some_and(|content| content.starts_with(&self.content))
+        self.is_there
     }
 
-    /// The epoch and the end offset of the records that earlier processes knew to be committed.
-    pub fn committed(&self) -> Option<(LeaderEpoch, Offset)> {
-        find_committed(&read(&self.folder).filter(|content| content.starts_with(&self.content))?)?.1
+    /// The epoch and the end offset of the records that are known to be committed.
+    pub fn committed(&self) -> Option<Committed> {
+        self.committed
     }
 
     /// Fails if the log was deleted. Call this before the log is opened, which creates a segment.
     pub fn check(&self) -> Result<(), String> {
         let mut files = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
-        if !self.is_there() || files.any(|file| file.path().extension().is_some_and(|kind| kind == "log")) {
+        let has_segment = files.any(|file| file.path().extension().is_some_and(|kind| kind == "log"));
+        if !self.is_there || self.was_replacing || has_segment {
             return Ok(());
         }
         Err(format!(
             "it was deleted, and this controller must not vote without it. Copy the folder from the active controller, \
              or empty the log dir and format it with --no-initial-controllers. If all controllers begin anew, delete {}",
-            path_beside(&self.folder).display()
+            self.path().display()
         ))
     }
 
-    /// Call this once the log is open.
-    pub fn set(&self) -> io::Result<()> {
-        if self.is_there() {
+    /// Writes the mark if it is not there yet. Call this once the log is open.
+    pub fn set(&mut self) -> io::Result<()> {
+        if !self.is_there || self.was_replacing {
+            self.write("")?;
+            (self.is_there, self.was_replacing) = (true, false);
+        }
+        self.open()
+    }
+
+    /// Notes that the log is committed at least this far.
+    pub fn note_committed(&mut self, committed: Committed) -> io::Result<()> {
+        if self.committed.is_some_and(|known| known >= committed) {
             return Ok(());
         }
-        write(&self.folder, &self.content)
+        self.overwrite(committed)
+    }
+
+    /// Allows the log to lose records that were committed.
+    pub fn forget_committed(&mut self) -> io::Result<()> {
+        self.overwrite((0, 0))
+    }
+
+    /// Runs `replace_log`. If the process ends meanwhile, the next one accepts a folder without segments.
+    pub fn while_replacing<E: From<io::Error>>(
+        &mut self,
+        replace_log: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.write(REPLACING)?;
+        replace_log()?;
+        self.write("")?;
+        Ok(self.open()?)
+    }
+
+    fn path(&self) -> PathBuf {
+        self.folder.with_file_name(NAME)
+    }
+
+    fn open(&mut self) -> io::Result<()> {
+        self.file = Some(OpenOptions::new().write(true).open(self.path())?);
+        Ok(())
+    }
+
+    /// The folder is flushed first, so that a power failure cannot leave the mark without a segment.
+    fn write(&self, third_line: &str) -> io::Result<()> {
+        sync(&self.folder)?;
+        let committed = committed_line(self.committed.unwrap_or_default());
+        let content = format!("{}{committed}{third_line}", self.owner);
+        replace(&self.path(), content.as_bytes(), true)
+    }
+
+    fn overwrite(&mut self, committed: Committed) -> io::Result<()> {
+        self.committed = Some(committed);
+        let (line, at) = (committed_line(committed), self.owner.len() as u64);
+        self.file
+            .iter()
+            .try_for_each(|file| file.write_all_at(line.as_bytes(), at))
     }
 }
 
-/// Removes the mark while `replace_log` runs, because a crash in it may leave no segment.
-pub fn without_voter_mark<E: From<io::Error>>(
-    folder: &Path,
-    replace_log: impl FnOnce() -> Result<(), E>,
-) -> Result<(), E> {
-    let Some(content) = read(folder) else {
-        return replace_log();
-    };
-    remove_if_there(&path_beside(folder))?;
-    sync(&path_beside(folder))?;
-    replace_log()?;
-    Ok(write(folder, &content)?)
+/// The second line. It has a fixed length so that it can be overwritten, and a checksum.
+fn committed_line((epoch, offset): Committed) -> String {
+    let text = format!("{epoch:010} {offset:019}");
+    format!("{text} {:08x}\n", crc32c::crc32c(text.as_bytes()))
+}
+
+/// The values of the second line, if it is intact.
+fn parse_committed(line: &str) -> Option<Committed> {
+    let mut words = line.split(' ');
+    let committed = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    (committed_line(committed) == line).then_some(committed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::system::test_folder::TestFolder;
+
+    #[test]
+    fn a_crash_while_a_snapshot_replaces_the_log_keeps_the_committed_offset() {
+        let dir = TestFolder::make();
+        let folder = dir.join("__cluster_metadata-0");
+        std::fs::create_dir(&folder).unwrap();
+        let read = || VoterMark::read(folder.clone(), "cluster", Uuid([7; 16]));
+        let mut mark = read();
+        mark.set().unwrap();
+        mark.note_committed((3, 70)).unwrap();
+        assert!(read().check().is_err(), "a folder without segments was deleted");
+
+        let crashed = mark.while_replacing(|| Err(io::Error::other("crash")));
+        assert!(crashed.is_err());
+        let mut next = read();
+        assert_eq!((next.check(), next.committed()), (Ok(()), Some((3, 70))));
+        next.set().unwrap();
+        assert!(read().check().is_err(), "the exception lasts for one start");
+    }
 }

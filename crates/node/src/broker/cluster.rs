@@ -32,7 +32,7 @@ pub fn join(
         format!("the metadata log in {folder}: {error}")
     };
     let mut identity = identity(config, folders, sockets);
-    let mark = VoterMark::new(
+    let mark = VoterMark::read(
         folders.metadata_place().folder,
         &folders.cluster_id,
         folders.metadata_id(),
@@ -44,12 +44,18 @@ pub fn join(
     let mut opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
-        recall_committed(&mark, &mut opened, config);
+        // The only voter has to go on with what it has.
+        let is_alone = is_only_voter(&opened, config);
+        if !is_alone {
+            recall_committed(&mark, &mut opened);
+        }
         // The only voter may get company before its next start.
-        let expects_others = config.controller_quorum_auto_join() || config.quorum_addresses().len() > 1;
-        if expects_others || voters(&opened, config) != [config.node_id] {
-            mark.set().map_err(|error| failed(&error))?;
+        let has_company = !is_alone || config.controller_quorum_auto_join() || config.quorum_addresses().len() > 1;
+        if has_company {
             warn_of_scram(config);
+        }
+        if has_company || mark.is_there() {
+            opened.keep_mark(mark).map_err(|error| failed(&error))?;
         }
     }
     Ok(Quorum::start(opened, identity, config, clock.clone()))
@@ -61,7 +67,7 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
     if config.roles.controller {
         let opened = MetadataStore::open(place, settings, now)?;
         // A wrong epoch does no harm if there is no other voter.
-        if voters(&opened, config) != [config.node_id] {
+        if !is_only_voter(&opened, config) {
             opened.check_epochs()?;
         }
         return Ok(opened);
@@ -77,13 +83,8 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
 }
 
 /// Tells the replica how far its log was committed before this start.
-fn recall_committed(mark: &VoterMark, opened: &mut Opened, config: &BrokerConfig) {
-    // The only voter has to go on with what it has.
-    let has_others = voters(opened, config) != [config.node_id];
-    let Some((epoch, offset)) = mark
-        .committed()
-        .filter(|_| has_others && holds(Rule::RememberCommitted))
-    else {
+fn recall_committed(mark: &VoterMark, opened: &mut Opened) {
+    let Some((epoch, offset)) = mark.committed().filter(|_| holds(Rule::RememberCommitted)) else {
         return;
     };
     opened.outline.committed_earlier = LogEnd { offset, epoch };
@@ -113,6 +114,10 @@ fn warn_of_scram(config: &BrokerConfig) {
 fn voters(opened: &Opened, config: &BrokerConfig) -> Vec<NodeId> {
     let configured = || config.voters.iter().map(|(id, _)| *id).collect();
     opened.outline.voters().map_or_else(configured, |voters| voters.ids())
+}
+
+fn is_only_voter(opened: &Opened, config: &BrokerConfig) -> bool {
+    voters(opened, config) == [config.node_id]
 }
 
 /// Adds the safe way back for one of several controllers. If the operator only deleted the log, the node would vote as if

@@ -21,7 +21,7 @@ use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
-use ottla_disk::log::{LogLocation, ReadError, note_committed, without_voter_mark};
+use ottla_disk::log::{LogLocation, ReadError, VoterMark};
 use ottla_schema::file_range::FileRange;
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -34,6 +34,8 @@ pub struct MetadataStore {
     progress: Mutex<Progress>,
     /// The latest committed batches, from which the `Observer` of this node reads.
     tail: Mutex<Tail>,
+    /// `None` unless this node is one of several controllers.
+    mark: Option<Mutex<VoterMark>>,
 }
 
 /// State after applying the committed records.
@@ -102,6 +104,13 @@ pub struct Opened {
 }
 
 impl Opened {
+    /// Writes the mark of a voter, and lets the store keep it up to date.
+    pub fn keep_mark(&mut self, mut mark: VoterMark) -> std::io::Result<()> {
+        mark.set()?;
+        self.store.mark = Some(Mutex::new(mark));
+        Ok(())
+    }
+
     /// Fails if the epoch of a batch is higher than it can be. The checksum of a batch does not cover its epoch. With one
     /// flipped bit there, a voter that lacks committed records would win the next election.
     pub fn check_epochs(&self) -> Result<(), StoreError> {
@@ -130,6 +139,7 @@ impl MetadataStore {
             files: loaded.files,
             tail: Mutex::new(Tail::beginning_with(progress.stable.image.clone())),
             progress: Mutex::new(progress),
+            mark: None,
         };
         Ok(Opened {
             store,
@@ -202,10 +212,14 @@ impl MetadataStore {
     /// Stores a snapshot of the leader. It replaces the log and everything known so far.
     fn install_snapshot(&self, id: SnapshotId, bytes: &[u8], now: Timestamp) -> Result<(), StoreError> {
         let cluster = Cluster::from_snapshot(bytes, id)?;
-        without_voter_mark(self.files.folder(), || {
+        let replace_log = || {
             snapshots::write(self.files.folder(), id, bytes)?;
             self.files.begin_at(id, now)
-        })?;
+        };
+        match &self.mark {
+            Some(mark) => mark.lock().while_replacing(replace_log)?,
+            None => replace_log()?,
+        }
         let progress = Progress::at_snapshot(cluster, id.end_offset, now);
         *self.tail.lock() = Tail::beginning_with(progress.stable.image.clone());
         *self.progress.lock() = progress;
@@ -226,7 +240,7 @@ impl MetadataStore {
     /// would truncate them as the leader demands.
     pub fn note_conflict(&self, reason: &str) {
         // Once the operator has deleted the file, the records may go.
-        let _ = note_committed(self.files.folder(), |_| (0, 0));
+        let _ = self.mark.as_ref().map(|mark| mark.lock().forget_committed());
         if let Err(error) = snapshots::write_conflict(self.files.folder(), reason) {
             tracing::error!("{} cannot be written: {error}", snapshots::CONFLICT);
         }
@@ -239,8 +253,10 @@ impl MetadataStore {
 
     /// Applies all records below `high_watermark`, and makes them readable.
     pub fn commit(&self, high_watermark: Offset) -> Result<(), StoreError> {
-        if let Some(epoch) = self.files.log.epoch_at(high_watermark - 1) {
-            note_committed(self.files.folder(), |known| known.max((epoch, high_watermark)))?;
+        if let Some(mark) = &self.mark
+            && let Some(epoch) = self.files.log.epoch_at(high_watermark - 1)
+        {
+            mark.lock().note_committed((epoch, high_watermark))?;
         }
         let mut progress = self.progress.lock();
         self.files.log.advance_high_watermark(high_watermark);
