@@ -2,15 +2,20 @@
 //! `protocol-tests/kafka-4.4/`.
 
 use crate::support::client::Client;
-use crate::support::{Broker, Start, TestFolder};
+use crate::support::{Broker, PATIENCE, Start, TestFolder};
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::api_versions_response::ApiVersionsResponse;
 use ottla_schema::controller_registration_request::{ControllerRegistrationRequest, Listener};
 use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
+use ottla_schema::describe_cluster_request::DescribeClusterRequest;
+use ottla_schema::describe_cluster_response::DescribeClusterResponse;
 use ottla_schema::unregister_controller_request::UnregisterControllerRequest;
 use ottla_schema::unregister_controller_response::UnregisterControllerResponse;
+use ottla_schema::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_schema::update_features_response::UpdateFeaturesResponse;
 use std::fs;
+use std::time::Instant;
 
 const DYNAMIC_QUORUM: &str = "controller.quorum.bootstrap.servers=127.0.0.1:1";
 const STATIC_QUORUM: &str = "controller.quorum.voters=100@127.0.0.1:1";
@@ -60,6 +65,38 @@ fn an_unregistered_controller_is_still_gone_after_a_crash() {
     let (_node, mut client) = started(&folder);
     assert_eq!(unregister(&mut client, 7), ErrorCode::ControllerIdNotRegistered);
     assert_eq!(unregister(&mut client, 8), ErrorCode::None);
+}
+
+#[test]
+fn a_running_controller_registers_when_the_metadata_lacks_it() {
+    // Controllers cannot register before 3.7.
+    let folder = formatted(STATIC_QUORUM, "--release-version 3.6");
+    let (_node, mut client) = started(&folder);
+    let update = FeatureUpdateKey {
+        feature: "metadata.version".into(),
+        max_version_level: 30,
+        upgrade_type: 1,
+        ..Default::default()
+    };
+    let request = UpdateFeaturesRequest {
+        feature_updates: vec![update],
+        ..Default::default()
+    };
+    let answer: UpdateFeaturesResponse = client.call(2, &request).unwrap();
+    assert_eq!(answer.error_code, 0);
+    let request = DescribeClusterRequest {
+        endpoint_type: 2,
+        ..Default::default()
+    };
+    let until = Instant::now() + PATIENCE;
+    while client
+        .call::<_, DescribeClusterResponse>(1, &request)
+        .unwrap()
+        .brokers
+        .is_empty()
+    {
+        assert!(Instant::now() < until, "the controller never registers");
+    }
 }
 
 #[test]

@@ -27,7 +27,7 @@ use crate::broker::folders::Folders;
 use crate::broker::listening::Listening;
 use crate::broker::monitoring_listener::Watching;
 use crate::broker::observing::Observing;
-use crate::broker::registering::{register_controller, registration};
+use crate::broker::registering::{register_controller, registration, stay_registered};
 use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::StartupLines;
 use crate::chores::lifecycle::{Lifecycle, NotRegistered, Timing};
@@ -47,6 +47,7 @@ use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
 use ottla_base::clock::{SharedClock, SystemClock, milliseconds};
 use ottla_base::config::{BrokerConfig, LiveConfig};
+use ottla_base::critical_task;
 use ottla_base::protocol::features::Features;
 use ottla_base::system;
 use ottla_base::system::{Instant, Tasks};
@@ -64,6 +65,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 use tracing::{error, warn};
 
@@ -152,6 +154,8 @@ struct Node {
     /// `None` if the node is only a controller.
     broker: Option<Broker>,
     observing: Observing,
+    /// Keeps the controller registered. `None` if the node is only a broker.
+    registering: Option<JoinHandle<()>>,
     fetchers: Arc<Fetchers>,
     quorum: Quorum,
     services: Arc<Services>,
@@ -228,11 +232,13 @@ impl Node {
             failure = failed(&quorum) => Err(failure),
         };
         let (listening, watching, broker, observing, fetchers) = joined?;
+        let stay_registered = || critical_task::spawn("registering the controller", stay_registered(services.clone()));
         Ok(Node {
             listening,
             watching,
             broker,
             observing,
+            registering: config.roles.controller.then(stay_registered),
             fetchers,
             quorum,
             services,
@@ -255,6 +261,7 @@ impl Node {
             Some(broker) => Some(broker.stop(config.controlled_shutdown_enable()).await),
             None => None,
         };
+        self.registering.iter().for_each(JoinHandle::abort);
         self.quorum.leave().await;
         self.listening.stop().await;
         if let Some(watching) = self.watching {

@@ -11,7 +11,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
 use ottla_base::protocol::features::Features;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_decisions::metadata;
+use ottla_decisions::metadata::{self, Image};
 use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::{
@@ -19,11 +19,14 @@ use ottla_schema::{
 };
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::error;
 
 /// Pause before a controller tries again to register, for example during an election.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Time after which a running controller checks again whether the metadata lacks its registration.
+const RECHECK_PAUSE: Duration = Duration::from_secs(5);
 
 /// The request that registers this broker with the controller. It carries a new incarnation id, by which the controller
 /// tells this process from earlier ones with the same node id. The log dirs note that id, for `Folders::previous_epoch`
@@ -131,6 +134,23 @@ pub async fn register_controller(services: &Services, config: &BrokerConfig) {
     published
         .wait_until(|image| image.controllers().find(is_own).map(drop))
         .await;
+}
+
+/// Registers this controller again whenever the metadata lacks it: after UnregisterController, or once the metadata
+/// version allows such records.
+pub async fn stay_registered(services: Arc<Services>) {
+    let config = services.metadata.config();
+    let is_missing = |image: &Image| {
+        let is_possible = image
+            .metadata_version()
+            .is_some_and(|level| level.controller_registration());
+        (is_possible && image.controllers().all(|known| known.id != config.node_id)).then_some(())
+    };
+    while services.metadata.published.wait_until(is_missing).await.is_some() {
+        // The pause also runs while the request does, because the registration may be removed again before it is seen.
+        let registering = timeout(RECHECK_PAUSE, register_controller(&services, &config));
+        let _ = tokio::join!(registering, sleep(RECHECK_PAUSE));
+    }
 }
 
 fn controller_registration(endpoints: &[metadata::Endpoint], config: &BrokerConfig) -> ControllerRegistrationRequest {
