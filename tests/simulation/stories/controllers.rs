@@ -5,20 +5,23 @@ use crate::cluster::CONTROLLER;
 use crate::controllers;
 use crate::controllers::{quota_of, set_quota};
 use crate::log_dirs;
-use crate::replicas::flushed_end;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, THREE_CONTROLLERS, story};
 use crate::topics::LONG;
 use crate::writers::batch;
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::build::BatchSpec;
-use ottla_base::system::simulated::net;
+use ottla_base::system::simulated::hosts::HostId;
+use ottla_base::system::simulated::{disk, hosts, net};
 use ottla_base::types::Uuid;
 use ottla_decisions::raft::replica::Write;
+use ottla_decisions::raft::snapshot::{SnapshotBuilder, SnapshotHead, SnapshotId};
 use ottla_disk::log::LogLocation;
 use ottla_node::quorum::metadata_files::StoreSettings;
 use ottla_node::quorum::metadata_store::MetadataStore;
+use ottla_node::quorum::store_error::StoreError;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -32,7 +35,9 @@ pub const ALL: &[Story] = &[
     story("shortened-metadata-log", THREE_CONTROLLERS, |stage| {
         Box::pin(shortened_metadata_log(stage))
     }),
-    story("metadata-log-rolls", ALONE, |stage| Box::pin(metadata_log_rolls(stage))),
+    story("metadata-log-crashes", ALONE, |stage| {
+        Box::pin(metadata_log_crashes(stage))
+    }),
 ];
 
 /// Two controllers have a topic, and one of them loses its segments. It must not elect the third one, which lacks the
@@ -106,28 +111,65 @@ async fn shortened_metadata_log(stage: &Stage) {
     stage.expect_all_to_run().await;
 }
 
-/// A follower that catches up appends much at once. If a segment lost its end in a power failure while the next one
-/// survived, the controller would not start again.
-async fn metadata_log_rolls(stage: &Stage) {
-    let folder = Path::new("rolling").to_owned();
-    fs::create_dir(&folder).expect("a folder");
-    let small = [("internal.metadata.log.segment.bytes".to_owned(), "500".to_owned())];
+/// A follower rolls its metadata log, truncates it across segments, and replaces it with a snapshot. It must be able to
+/// open the log after a crash or a power failure at any change of a file.
+async fn metadata_log_crashes(stage: &Stage) {
+    const HOST: HostId = 99;
+    for change in 1.. {
+        // Each power failure keeps another subset of the changes.
+        for power_failures in 0..4 {
+            let folder = PathBuf::from(format!("crashing-{change}-{power_failures}"));
+            fs::create_dir_all(folder.join("log")).expect("a folder");
+            disk::flush_all(&folder).expect("a folder");
+            let store = open_store(&folder).expect("an empty log");
+            let life = hosts::boot(HOST);
+            life.fatal_change.store(change, Ordering::Relaxed);
+            let _ = life.run(async move { follow(&store) }).await;
+            if !life.is_dead() {
+                return stage.history.note(format_args!("the log survives {change} changes"));
+            }
+            if power_failures > 0 {
+                disk::lose_power(HOST, &folder).expect("the folder of a dead node");
+            }
+            if let Err(error) = open_store(&folder) {
+                return stage.history.wrong(format_args!("after change {change}: {error}"));
+            }
+            fs::remove_dir_all(&folder).expect("a folder");
+        }
+    }
+}
+
+/// Opens a metadata log whose segments have room for two batches.
+fn open_store(folder: &Path) -> Result<MetadataStore, StoreError> {
+    let small = [("internal.metadata.log.segment.bytes".to_owned(), "900".to_owned())];
     let config = BrokerConfig::from_properties(&small.into()).expect("a valid configuration");
-    let place = LogLocation::alone(folder.clone(), "__cluster_metadata", 0, Uuid::ONE);
-    let opened = MetadataStore::open(place, StoreSettings::new(&config), 0).expect("an empty log");
-    for base_offset in 0..2 {
-        let spec = BatchSpec {
-            base_offset,
-            ..BatchSpec::default()
-        };
-        let append = Write::Append(batch(spec, &["record".into()], Some(400)));
-        opened.store.write(&append, 0).expect("room for a batch");
-    }
-    if flushed_end(&folder) != 1 {
-        stage
-            .history
-            .wrong("the second segment was created before the first one was flushed");
-    }
+    let place = LogLocation::alone(folder.join("log"), "__cluster_metadata", 0, Uuid::ONE);
+    Ok(MetadataStore::open(place, StoreSettings::new(&config), 0)?.store)
+}
+
+fn follow(store: &MetadataStore) {
+    let write = |write| store.write(&write, 0).expect("a working disk");
+    let append = |count| {
+        for _ in 0..count {
+            let spec = BatchSpec {
+                base_offset: store.end_offset(),
+                leader_epoch: 1,
+                ..BatchSpec::default()
+            };
+            write(Write::Append(batch(spec, &["record".into()], Some(400))));
+        }
+        store.flush(store.end_offset(), 0).expect("a working disk");
+    };
+    append(8);
+    write(Write::Truncate(3));
+    append(4);
+    let id = SnapshotId {
+        end_offset: 20,
+        epoch: 1,
+    };
+    let snapshot = SnapshotBuilder::new(id.epoch, &SnapshotHead::default(), 0).finish();
+    write(Write::InstallSnapshot(id, snapshot.into()));
+    append(3);
 }
 
 fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {

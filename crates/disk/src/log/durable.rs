@@ -29,7 +29,7 @@ impl Log {
             return Ok(());
         };
         seal(active, writer)?;
-        if self.settings().flushes_before_roll {
+        if self.settings().forbids_gaps {
             active.flush()?;
             replace::sync_folder(&self.path())?;
         }

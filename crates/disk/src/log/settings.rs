@@ -18,8 +18,8 @@ pub struct LogSettings {
     pub index_bytes: u32,
     pub index_interval_bytes: u32,
     pub preallocate: bool,
-    /// Whether a segment is flushed before the next one is created, so that a power failure leaves no gap between them.
-    pub flushes_before_roll: bool,
+    /// Whether even a power failure must leave no gap between segments. That costs a flush for each new or removed one.
+    pub forbids_gaps: bool,
     pub retention_ms: i64,
     pub retention_bytes: i64,
     pub file_delete_delay_ms: i64,
@@ -53,7 +53,7 @@ impl Default for LogSettings {
             index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             preallocate: false,
-            flushes_before_roll: false,
+            forbids_gaps: false,
             retention_ms: 7 * DAY_MS,
             retention_bytes: -1,
             file_delete_delay_ms: 60_000,

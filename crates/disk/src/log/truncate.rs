@@ -145,13 +145,14 @@ impl Log {
         let position = damaged.map(|damage| damage.from).fold(position, u64::min);
         self.tail().reset(end, last.base_offset, position);
         self.set_segments(segments.iter().take(kept).cloned().collect());
+        // The later segments go first. Otherwise a crash would leave a gap before them.
+        self.remove_for_good(segments.get(kept..).unwrap_or_default())?;
         let is_cut = position < last.size();
         last.truncate(position, end)?;
         if is_cut && holds(Rule::FlushCuts) {
             // Otherwise the old records could reappear after a power failure, in place of the new ones.
             last.flush()?;
         }
-        self.remove_for_good(segments.get(kept..).unwrap_or_default())?;
         self.forget_epochs_from(end)?;
         self.clamp_offsets(self.log_start().min(end), end);
         if self.doubtful_from().is_some_and(|from| from >= end) {
@@ -167,10 +168,13 @@ impl Log {
     }
 
     /// Removes segments and flushes the removal. Otherwise a power failure could bring them back, next to the segments
-    /// that replace them.
+    /// that replace them. The last one goes first, so that a crash leaves no gap.
     fn remove_for_good(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
-        for segment in segments {
+        for (index, segment) in segments.iter().enumerate().rev() {
             segment.remove()?;
+            if index > 0 && self.settings().forbids_gaps {
+                replace::sync_folder(&self.path())?;
+            }
         }
         if segments.is_empty() || !holds(Rule::FlushCuts) {
             return Ok(());
