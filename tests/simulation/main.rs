@@ -15,6 +15,7 @@ mod again;
 mod client;
 mod cluster;
 mod committers;
+mod configs;
 mod controllers;
 mod damage;
 mod faults;

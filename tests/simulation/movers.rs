@@ -1,6 +1,7 @@
 //! An administrator that constantly moves replicas between the log dirs of their brokers.
 
 use crate::client::Client;
+use crate::configs::{BROKER, set_config};
 use crate::history::History;
 use crate::topics::{INTERNAL, NUMBERS, all_partitions};
 use crate::{again, log_dirs};
@@ -12,18 +13,11 @@ use ottla_schema::alter_replica_log_dirs_request::{
 use ottla_schema::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_schema::describe_log_dirs_response::DescribeLogDirsResponse;
-use ottla_schema::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
-
-/// Resource type of broker configs.
-const BROKER: i8 = 4;
 
 /// An administrator with its own client.
 pub struct Mover {
@@ -52,29 +46,10 @@ impl Mover {
 
     /// Limits the rate of moves on all brokers. Slow moves take some seconds, so that faults hit them halfway.
     async fn throttle(&mut self, bytes_per_second: u64) {
-        let config = AlterableConfig {
-            name: "replica.alter.log.dirs.io.max.bytes.per.second".into(),
-            value: Some(bytes_per_second.to_string().into()),
-            ..Default::default()
-        };
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type: BROKER,
-                configs: vec![config],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        loop {
-            let answer: Result<IncrementalAlterConfigsResponse, _> =
-                self.client.ask(Client::anybody(), &request, 1).await;
-            if answer.is_ok_and(|answer| answer.responses.iter().all(|resource| resource.error_code == 0)) {
-                return self
-                    .history
-                    .note(format_args!("moves copy {bytes_per_second} bytes per second"));
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
+        let name = "replica.alter.log.dirs.io.max.bytes.per.second";
+        set_config(BROKER, "", name, &bytes_per_second.to_string()).await;
+        self.history
+            .note(format_args!("moves copy {bytes_per_second} bytes per second"));
     }
 
     /// Moves about one in `share` replicas of a broker to one of its log dirs. That redirects or cancels their earlier

@@ -2,6 +2,7 @@
 
 use crate::cluster::CONTROLLER;
 use crate::committers::Committer;
+use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, take_copy};
 use crate::readers::read_all;
 use crate::replicas;
@@ -258,11 +259,13 @@ async fn lose(stage: &Stage, damage: Damage, partitions: &str) {
     }
 }
 
-/// All replicas lose an abort marker, and their brokers return far apart. The producer's next transaction waits
-/// meanwhile. Its commit must not cover the aborted record.
+/// All replicas lose an abort marker, and the last of their brokers returns late. Until then the coordinator works, but
+/// the partition takes no marker. The producer's next transaction waits meanwhile. Its commit must not cover the aborted
+/// record.
 async fn marker_lost_everywhere(stage: &Stage) {
     let partition = PARTS.partition(0);
     let before_end = async {
+        set_config(TOPIC, PARTS.name, "min.insync.replicas", "3").await;
         stage.let_lead(1).await;
         for broker in [1, 2, 3] {
             take_copy(broker).await.expect("a copy");
@@ -280,8 +283,10 @@ async fn marker_lost_everywhere(stage: &Stage) {
         stage.cluster.start(1);
         let cluster = stage.cluster.clone();
         tokio::spawn(async move {
-            sleep(Duration::from_secs(40)).await;
+            // By now broker 1 leads both the partition and its coordinator.
+            sleep(Duration::from_secs(5)).await;
             cluster.start(2);
+            sleep(Duration::from_secs(40)).await;
             cluster.start(3);
         });
     };

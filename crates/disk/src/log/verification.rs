@@ -185,8 +185,14 @@ impl Log {
     /// Starts a verification before the coordinator is asked whether the transaction may begin in this partition.
     /// Returns the proof that the first batch must present; `None` if the transaction is already open.
     pub fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, Rejection> {
-        let guard = self.writer().producers.begin_verification(beginner, now)?;
-        if guard.is_none() && self.holds_transactions() {
+        let mut writer = self.writer();
+        let guard = writer.producers.begin_verification(beginner, now)?;
+        // The epoch does not matter: a batch of the next epoch would join the open transaction, too.
+        let open_since = writer
+            .producers
+            .get(beginner.id)
+            .and_then(|producer| producer.txn_first_offset);
+        if open_since.is_some() && self.holds_transactions() {
             let message = "It is not known yet whether the transaction is still open";
             return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));
         }

@@ -15,6 +15,7 @@ use crate::replication::replicas::Replicas;
 use crate::replication::transactions::{Ending, Proof};
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::transaction::{Fate, Producer, Unended};
 use ottla_disk::log::ActiveProducer;
@@ -104,7 +105,7 @@ impl OpenTransactions {
 }
 
 fn takes_markers(partition: &Partition) -> bool {
-    partition.role().leads && partition.has_enough_in_sync()
+    !holds(Rule::HoldUntilWritable) || (partition.role().leads && partition.has_enough_in_sync())
 }
 
 impl Hanging {
