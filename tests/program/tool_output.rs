@@ -199,3 +199,20 @@ fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
     waiting.wait().unwrap();
     assert!(rest.contains("Reassignment of partition t-0 is completed."), "{rest:?}");
 }
+
+#[test]
+fn waiting_for_a_reassignment_fails_if_its_plan_is_not_reached() {
+    let (cluster, folder) = (Cluster::start(&[]), TestFolder::make());
+    cluster.create_topic("t", &[1]);
+    let (plan, port) = (folder.join("plan.json"), cluster.broker(1).port);
+    for (broker, is_reached) in [(1, true), (2, false)] {
+        let text = format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":[{broker}]}}]}}"#);
+        std::fs::write(&plan, text).unwrap();
+        let options = format!(
+            "--reassignment-json-file {} --bootstrap-server 127.0.0.1:{port}",
+            plan.display()
+        );
+        let ran = tool::run(&format!("reassign-partitions --verify --wait {options}"));
+        assert_eq!(ran.code == Some(0), is_reached, "{}", ran.output);
+    }
+}

@@ -12,12 +12,12 @@ use ottla_remote::client::partitions::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints the state of each move in the plan, first between brokers and then between log dirs. Moves that are
-/// incomplete or went wrong are reported, but are no error.
+/// incomplete or went wrong are reported, but are no error. Returns whether all replicas are where the plan wants them.
 pub async fn run(
     client: &mut Client,
     plan: &ReassignmentPlan,
     preserve_throttles: bool,
-) -> Result<(), ReassignmentError> {
+) -> Result<bool, ReassignmentError> {
     let moving = moves::current(client).await?;
     let mut lines = "Status of partition reassignment:".to_owned();
     let targets: BTreeMap<&TopicPartition, &Vec<NodeId>> = plan
@@ -25,11 +25,15 @@ pub async fn run(
         .iter()
         .map(|(partition, replicas)| (partition, replicas))
         .collect();
+    let mut is_reached = true;
     for (partition, target) in targets {
         lines += &if moving.contains_key(partition) {
+            is_reached = false;
             format!("\nReassignment of partition {partition} is still in progress.")
         } else {
-            settled(partition, target, &replicas(client, partition).await?)
+            let current = replicas(client, partition).await?;
+            is_reached &= current == *target;
+            settled(partition, target, &current)
         };
     }
     say(lines);
@@ -49,7 +53,8 @@ pub async fn run(
     if done && !preserve_throttles {
         throttles::clear(client, &plan.partitions).await?;
     }
-    Ok(())
+    let is_in_place = |(replica, target)| places.get(replica).and_then(|place| place.current.as_ref()) == Some(target);
+    Ok(is_reached && plan.dirs.iter().all(is_in_place))
 }
 
 /// Returns the line for a partition that is not being moved. The order of the replicas counts, too.
