@@ -2,7 +2,8 @@
 //! `protocol-tests/kafka-4.4/`.
 
 use crate::support::client::Client;
-use crate::support::{Broker, PATIENCE, Start, TestFolder};
+use crate::support::cluster::PATIENCE;
+use crate::support::{Broker, Start, TestFolder};
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::api_versions_response::ApiVersionsResponse;

@@ -173,7 +173,12 @@ pub fn bootstrap_records(folder: &Path) -> Result<Vec<MetadataRecord>, StoreErro
         }
     }
     let bytes = folder.parent().map(snapshots::read_bootstrap).transpose()?.flatten();
-    let bytes = bytes.ok_or_else(|| StoreError::of("it is empty, and bootstrap.checkpoint is missing".into()))?;
+    let bytes = bytes.ok_or_else(|| {
+        StoreError::of(format!(
+            "{} is empty, and the first records of the cluster are missing: format the folder again",
+            folder.display()
+        ))
+    })?;
     records_in(&bytes, "bootstrap.checkpoint cannot be read")
 }
 
