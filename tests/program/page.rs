@@ -3,6 +3,7 @@
 use crate::monitoring::free_port;
 use crate::support::certificates::Authority;
 use crate::support::client::Client;
+use crate::support::cluster::PATIENCE;
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder, users};
 use ottla_base::json::Json;
@@ -16,6 +17,7 @@ use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_schema::create_acls_response::CreateAclsResponse;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 /// Kafka's codes for ACLs.
 const TOPIC: i8 = 2;
@@ -323,4 +325,50 @@ fn a_page_of_large_messages_has_a_limited_size() {
     }
     let (_, page) = browser.get("/api/messages?topic=t&count=500");
     assert!(page.contains("large-3/49/") && page.len() < 1_500_000, "{}", page.len());
+}
+
+#[test]
+fn the_newest_messages_are_found_even_if_most_offsets_have_none() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()).set("log.cleaner.backoff.ms", "10"));
+    let mut client = Client::connect(broker.address()).unwrap();
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("segment.ms", "1"),
+    ];
+    assert_eq!(client.create_topic("t", 1, &configs).unwrap(), 0);
+    client.await_leaders().unwrap();
+    // The later timestamps begin new segments, so that the earlier ones are compacted.
+    for (time, key, count) in [(0, "oldest", 1), (10, "often", 20_000), (20, "newest", 1)] {
+        let mut records = BatchBuilder::new(BatchSpec::default());
+        (0..count).for_each(|_| records.push(time, Some(key.as_bytes()), Some(b"v"), &[]));
+        let records = records.finish(Compression::of(Codec::None));
+        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+    }
+    let until = Instant::now() + PATIENCE;
+    while !browser.get("/api/messages?topic=t").1.contains("oldest") {
+        assert!(
+            Instant::now() < until,
+            "the first page never reaches the oldest message"
+        );
+    }
+}
+
+#[test]
+fn wrong_values_in_a_form_change_nothing() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    fill(&mut Client::connect(broker.address()).unwrap(), &["t"]);
+    let long = "x".repeat(40_000);
+    for (path, form) in [
+        (
+            "reset-offsets",
+            r#"{"group":"g","topic":"t","to":"latest","preview":"true"}"#.to_owned(),
+        ),
+        ("reset-offsets", format!(r#"{{"group":"{long}","to":"latest"}}"#)),
+        ("create-topic", format!(r#"{{"topic":"{long}"}}"#)),
+    ] {
+        assert_eq!(browser.post(&format!("/api/{path}"), &form).0, 400, "{path}");
+    }
 }

@@ -68,3 +68,11 @@ pub enum Next {
     WhenWoken,
     Ends,
 }
+
+/// A kind of expensive work that has threads of its own (`aside`).
+#[derive(Clone, Copy, Debug)]
+pub enum Lane {
+    LargeRequests,
+    /// Requests of the web page.
+    Page,
+}

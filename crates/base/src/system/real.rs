@@ -1,5 +1,6 @@
 //! The real operating system. `simulated/machine.rs` has the same functions for a simulation.
 
+use crate::system::Lane;
 use crate::system::{Container, Next, SocketOptions, finish};
 use std::fs::File;
 use std::io;
@@ -114,21 +115,23 @@ pub fn side_by_side(threads: usize, act: impl Fn() + Sync) {
     });
 }
 
-/// Number of threads for large requests. It is small, because it also limits the memory that such requests use at the
-/// same time.
-const ASIDE: usize = 2;
-
-/// Runs a large request on separate threads, so that other clients are served meanwhile. `None` if the work panicked.
-/// The work is cancelled when the caller stops waiting.
-pub async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Option<T> {
-    static RUNTIME: OnceLock<Option<Runtime>> = OnceLock::new();
+/// Runs expensive work on the threads of its lane, so that other clients are served meanwhile. `None` if the work
+/// panicked. The work is cancelled when the caller stops waiting.
+pub async fn aside<T: Send + 'static>(lane: Lane, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+    static LARGE_REQUESTS: OnceLock<Option<Runtime>> = OnceLock::new();
+    static PAGE: OnceLock<Option<Runtime>> = OnceLock::new();
+    // There are few threads, because their number also limits the memory that such work uses at the same time.
+    let (runtime, name, count) = match lane {
+        Lane::LargeRequests => (&LARGE_REQUESTS, "large-requests", 2),
+        Lane::Page => (&PAGE, "page", 1),
+    };
     let start = || {
         let mut threads = Builder::new_multi_thread();
-        threads.worker_threads(ASIDE).thread_name("large-requests").enable_all();
+        threads.worker_threads(count).thread_name(name).enable_all();
         threads.build().ok()
     };
     // If the extra threads cannot be started, do the work here.
-    let Some(runtime) = RUNTIME.get_or_init(start) else {
+    let Some(runtime) = runtime.get_or_init(start) else {
         return Some(work.await);
     };
     let mut tasks = Tasks::new();

@@ -100,7 +100,7 @@ use crate::session::peer::Peer;
 use bytes::Bytes;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
-use ottla_base::system::aside;
+use ottla_base::system::{Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_schema::produce_request::ProduceRequest;
@@ -396,7 +396,7 @@ pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) ->
     }
     // Other large requests are handled on threads of their own, so that they do not delay small ones.
     let (services, peer) = (services.clone(), peer.clone());
-    let answered = aside(async move {
+    let answered = aside(Lane::LargeRequests, async move {
         let _memory = memory::share(&peer, &frame).await;
         answer_here(&services, &peer, frame).await
     });

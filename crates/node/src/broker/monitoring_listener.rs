@@ -3,7 +3,7 @@
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, sockets};
 use crate::monitoring;
-use crate::monitoring::{Connections, Page, Watched, Writes};
+use crate::monitoring::{Connections, OwnListener, Page, Watched, Writes};
 use crate::services::Services;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
@@ -95,12 +95,17 @@ fn reachable(bound: SocketAddr) -> SocketAddr {
     }
 }
 
-/// The addresses at which this machine reaches the listeners of this broker, by name.
-fn own_addresses(sockets: &[Bound]) -> BTreeMap<String, Address> {
+/// The listeners of this broker, by name.
+fn own_listeners(sockets: &[Bound]) -> BTreeMap<String, OwnListener> {
     let addresses = sockets.iter().filter_map(|bound| {
-        let address = reachable(bound.socket.local_addr().ok()?);
+        let local = bound.socket.local_addr().ok()?;
+        let address = reachable(local);
         let (host, port) = (address.ip().to_string(), address.port().into());
-        Some((bound.endpoint.listener.clone(), Address { host, port }))
+        let own = OwnListener {
+            address: Address { host, port },
+            is_local: local.ip().to_canonical().is_loopback(),
+        };
+        Some((bound.endpoint.listener.clone(), own))
     });
     addresses.collect()
 }
@@ -109,7 +114,7 @@ impl Watching {
     /// `sockets`: the listeners of this broker, through which the web page reaches it.
     pub fn start(http: HttpSocket, services: &Arc<Services>, connections: Connections, sockets: &[Bound]) -> Watching {
         let (stop, stopping) = watch::channel(false);
-        let page = Page::new(own_addresses(sockets), http.writes);
+        let page = Page::new(own_listeners(sockets), http.writes);
         let watched = Arc::new(Watched::new(services.clone(), connections, page));
         let serving = system::spawn(monitoring::serve(http.socket, watched.clone(), stopping));
         Watching { watched, stop, serving }

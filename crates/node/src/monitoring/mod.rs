@@ -19,7 +19,7 @@ mod quotas;
 mod requests;
 mod topics;
 
-pub use page::{Page, Writes};
+pub use page::{OwnListener, Page, Writes};
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};

@@ -1,5 +1,6 @@
 //! The functions of `real.rs` for a simulated host.
 
+use crate::system::Lane;
 use crate::system::simulated::hosts::{HostId, Life};
 use crate::system::simulated::{chance, disk, hosts};
 use crate::system::{Container, Next, SocketOptions};
@@ -139,7 +140,7 @@ pub fn side_by_side(_threads: usize, act: impl Fn() + Sync) {
     act();
 }
 
-pub async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+pub async fn aside<T: Send + 'static>(_: Lane, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
     Some(work.await)
 }
 

@@ -8,11 +8,10 @@ use crate::monitoring::Watched;
 use crate::monitoring::http::{Request, Response};
 use crate::monitoring::page::cluster::Cluster;
 use crate::monitoring::page::sessions::Credentials;
-use crate::monitoring::page::{Answer, Form, cluster};
+use crate::monitoring::page::{Answer, Form, OwnListener, cluster};
 use crate::session::users;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
-use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::protocol::principal::Principal;
@@ -112,8 +111,8 @@ pub struct Entry<'a> {
     watched: &'a Watched,
     config: Arc<BrokerConfig>,
     listener: &'a str,
-    /// The address of that listener on this broker.
-    own: &'a Address,
+    /// That listener on this broker.
+    own: &'a OwnListener,
     needs_login: bool,
 }
 
@@ -144,6 +143,7 @@ impl<'a> Entry<'a> {
 
     /// The viewer who has sent this request. The status 401 makes the page show its login form.
     pub fn viewer(&self, request: &Request) -> Result<Viewer, Response> {
+        self.check_reach(request)?;
         let credentials = if self.needs_login {
             let (sessions, now) = (
                 &self.watched.page.sessions,
@@ -157,6 +157,21 @@ impl<'a> Entry<'a> {
         let viewer = Viewer::new(credentials, request);
         self.check_acls(&viewer)?;
         Ok(viewer)
+    }
+
+    /// Refuses a browser on another machine if an open listener is bound to a loopback address. That address is all that
+    /// protects its records. An operator who names the listener in the configuration wants to show them.
+    fn check_reach(&self, request: &Request) -> Result<(), Response> {
+        let is_unprotected = !self.needs_login && self.config.http_client_listener().is_none();
+        if is_unprotected && self.own.is_local && !request.peer.is_loopback() {
+            let listener = self.listener;
+            let reason = format!(
+                "This broker serves only clients on its own machine. To show its data to others, set \
+                 ottla.http.client.listener.name={listener}."
+            );
+            return Err(Response::text(403, reason));
+        }
+        Ok(())
     }
 
     /// Refuses a viewer who would get rights only because the page connects from this node.
@@ -191,7 +206,7 @@ impl<'a> Entry<'a> {
             password: form.required("password")?.to_owned(),
         });
         let busy = |_| Response::text(429, "Too many logins at once. Try again.");
-        // Waits for its turn, so that a few connections with wrong passwords cannot lock everybody out.
+        // Logins wait in a queue, so that a few connections with wrong passwords cannot lock other users out.
         let _permit = tokio::time::timeout(CONNECTING, sessions.logins.acquire())
             .await
             .map_err(busy)?;
@@ -215,9 +230,9 @@ impl<'a> Entry<'a> {
     pub fn connect(&self, viewer: &Viewer, patience: Duration) -> Cluster {
         let services = &self.watched.services;
         let mut client = Client::new(ClientSettings {
-            bootstrap: vec![self.own.clone()],
+            bootstrap: vec![self.own.address.clone()],
             controllers: false,
-            home: Some(self.own.clone()),
+            home: Some(self.own.address.clone()),
             security: self.config.way(self.listener).security().nameless(),
             login: viewer.credentials.as_deref().map(|credentials| self.login(credentials)),
             client_id: "ottla-page".to_owned(),
@@ -225,7 +240,7 @@ impl<'a> Entry<'a> {
             request_patience: patience,
             connect_patience: CONNECTING,
         });
-        client.know(services.metadata.node_id, self.own.clone());
+        client.know(services.metadata.node_id, self.own.address.clone());
         let may_describe = services.security.authorizer.as_ref().is_none_or(|authorizer| {
             let image = services.metadata.image();
             let rule = authorizer.judge(image.acls(), &viewer.asker, Operation::Describe, Resource::Cluster);

@@ -2,7 +2,7 @@
 
 use crate::monitoring::http::Response;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of};
-use crate::monitoring::page::{Answer, Form, invalid, optional};
+use crate::monitoring::page::{Answer, Form, invalid, optional, short};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::record::build::BatchSpec;
@@ -30,16 +30,17 @@ const DEFAULT: i16 = -1;
 
 /// Creates a topic. Fields: `topic`, and optionally `partitions`, `replicas` and `configs`.
 pub async fn create_topic(cluster: &mut Cluster, form: &Form) -> Answer {
-    let configs = form
-        .pairs("configs")?
-        .into_iter()
-        .map(|(name, value)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        });
+    let configs = form.pairs("configs")?;
+    configs
+        .iter()
+        .try_for_each(|(name, value)| short(name).and(short(value)).map(drop))?;
+    let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    });
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
-            name: form.required("topic")?.into(),
+            name: form.name("topic")?.into(),
             num_partitions: form.number("partitions")?.unwrap_or(DEFAULT.into()),
             replication_factor: form.number("replicas")?.unwrap_or(DEFAULT),
             assignments: Vec::new(),
@@ -57,7 +58,7 @@ pub async fn create_topic(cluster: &mut Cluster, form: &Form) -> Answer {
 
 /// Produces one message with `acks=all`. Fields: `topic`, and optionally `partition`, `key`, `value` and `headers`.
 pub async fn produce(cluster: &mut Cluster, form: &Form, now: Timestamp) -> Answer {
-    let name = form.required("topic")?;
+    let name = form.name("topic")?;
     let (key, value) = (
         form.text("key")?.map(str::as_bytes),
         form.text("value")?.map(str::as_bytes),
@@ -108,17 +109,17 @@ async fn send(cluster: &mut Cluster, leader: NodeId, request: &ProduceRequest) -
 /// Moves the offsets of a group without members, and returns the old and the new ones. Fields: `group`, `to` (see
 /// `targets`), and optionally `topic` and `partition`. With `preview`, nothing is committed.
 pub async fn reset_offsets(cluster: &mut Cluster, form: &Form) -> Answer {
-    let group = form.required("group")?;
+    let group = form.name("group")?;
     let before = committed(&mut cluster.client, group).await?;
     let topics: BTreeSet<&str> = match form.text("topic")? {
-        Some(topic) => BTreeSet::from([topic]),
+        Some(topic) => BTreeSet::from([short(topic)?]),
         None => before.keys().map(|partition| partition.topic.as_str()).collect(),
     };
     if topics.is_empty() {
         return Err(invalid("The group has not committed any offsets. Choose a topic."));
     }
     let targets = targets(cluster, &topics, form).await?;
-    if form.field("preview") != Some(&Json::Bool(true)) {
+    if !form.flag("preview")? {
         commit(&mut cluster.client, group, &targets)
             .await
             .map_err(|failure| match failure.code {

@@ -39,8 +39,10 @@ const MOST_HEADERS: usize = 32;
 const LARGEST_BATCH: usize = 16 << 20;
 /// Maximum number of bytes that one request reads from a partition.
 const PIECE: i32 = 256 << 10;
-/// Maximum number of requests for one partition.
+/// Maximum number of requests for one range of offsets.
 const ROUNDS: usize = 16;
+/// Maximum number of attempts to find the newest messages of one partition.
+const WINDOWS: usize = 24;
 
 /// The messages that the viewer wants, from the query string.
 struct Query<'a> {
@@ -219,20 +221,27 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Up to `count` messages from the end of the range, newest first.
+    /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
+    /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
     async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
-        let mut length = count as Offset;
-        while length > 0 {
-            let start = range.end.saturating_sub(length).max(range.start);
-            let (mut messages, read) = self.first(start..range.end, count).await?;
-            if read.end == range.end {
-                messages.reverse();
-                return Ok((messages, read));
+        let (mut newest, mut end, mut length) = (Vec::new(), range.end, count as Offset);
+        for _ in 0..WINDOWS {
+            if end <= range.start || length == 0 || full_page(&newest, count).is_some() {
+                break;
             }
-            // The messages are so large that the newest ones were not reached. Try again with fewer.
-            length = (read.end - read.start).min(length / 2);
+            let start = end.saturating_sub(length).max(range.start);
+            let (messages, read) = self.first(start..end, count).await?;
+            if read.end == end {
+                newest.extend(messages.into_iter().rev());
+                (end, length) = (start, length.saturating_mul(4));
+            } else if read.is_empty() {
+                break;
+            } else {
+                // The window has more than a page, so its newest messages were not reached.
+                length = (end - read.end).min((end - start) / 2);
+            }
         }
-        Ok((Vec::new(), range.end..range.end))
+        Ok((newest, end..range.end))
     }
 
     /// Up to `count` messages from the start of the range. There are fewer if `ROUNDS` requests do not suffice.

@@ -24,6 +24,7 @@ use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::system;
+use ottla_base::system::Lane;
 use ottla_remote::client::failure::Failure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,11 +35,18 @@ type Answer = Result<Json, Response>;
 
 /// The settings and the state of the page.
 pub struct Page {
-    /// The addresses at which this machine reaches this broker, by listener name. The advertised ones may work only
-    /// from outside.
-    own: BTreeMap<String, Address>,
+    /// The listeners of this broker, by name.
+    own: BTreeMap<String, OwnListener>,
     writes: Writes,
     sessions: Sessions,
+}
+
+/// A listener through which the page can reach this broker.
+pub struct OwnListener {
+    /// The address at which this machine reaches it. The advertised one may work only from outside.
+    pub address: Address,
+    /// Whether it is bound to a loopback address, so that other machines cannot reach it.
+    pub is_local: bool,
 }
 
 /// Which browsers may create topics, produce messages and reset offsets. ACLs apply in any case.
@@ -51,7 +59,7 @@ pub enum Writes {
 }
 
 impl Page {
-    pub fn new(own: BTreeMap<String, Address>, writes: Writes) -> Page {
+    pub fn new(own: BTreeMap<String, OwnListener>, writes: Writes) -> Page {
         Page {
             own,
             writes,
@@ -77,7 +85,7 @@ pub async fn answer(watched: Arc<Watched>, request: Request) -> Response {
         return Response::text(403, "Requests from other web sites are refused.");
     }
     // Decompressing records and checking passwords may take long, and must not delay Kafka clients.
-    let answered = system::aside(async move {
+    let answered = system::aside(Lane::Page, async move {
         match data(&watched, &request).await {
             Ok(data) => Response {
                 kind: "application/json",
@@ -113,6 +121,7 @@ async fn data(watched: &Watched, request: &Request) -> Answer {
 async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
     let viewer = entry.viewer(request)?;
     let mut cluster = entry.connect(&viewer, cluster::READING);
+    request.query.iter().try_for_each(|(_, value)| short(value).map(drop))?;
     let name = |name| request.value(name).unwrap_or_default();
     let found = match request.path.as_str() {
         "/api/session" => Ok(Json::of([
@@ -177,6 +186,20 @@ impl Form {
         text.ok_or_else(|| invalid(format!("The {name} is missing.")))
     }
 
+    /// A name, which Kafka's protocol must be able to carry.
+    fn name(&self, name: &str) -> Result<&str, Response> {
+        self.required(name).and_then(short)
+    }
+
+    /// `false` if the field is missing.
+    fn flag(&self, name: &str) -> Result<bool, Response> {
+        match self.field(name) {
+            None => Ok(false),
+            Some(Json::Bool(value)) => Ok(*value),
+            Some(_) => Err(invalid(format!("The value of {name} must be true or false."))),
+        }
+    }
+
     fn number<T: TryFrom<i64>>(&self, name: &str) -> Result<Option<T>, Response> {
         let Some(value) = self.field(name) else { return Ok(None) };
         let number = value.as_long().ok().and_then(|number| T::try_from(number).ok());
@@ -196,6 +219,14 @@ impl Form {
         let pairs = list.and_then(|list| list.iter().map(pair).collect());
         pairs.ok_or_else(|| invalid(format!("The {name} must be pairs of a name and a value.")))
     }
+}
+
+/// Refuses a text that is too long for a string of Kafka's protocol. A broker would close the connection.
+fn short(text: &str) -> Result<&str, Response> {
+    if text.len() > i16::MAX as usize {
+        return Err(invalid("A text is too long."));
+    }
+    Ok(text)
 }
 
 fn invalid(reason: impl Into<String>) -> Response {
