@@ -1,14 +1,15 @@
-//! Races the flush of closed segments with a follower that truncates its log and appends other records.
+//! Races the flush of closed segments, and retention, with a follower that truncates its log and appends other records.
 //!
 //! The recovery point must never cover records that were appended after the last flush began. A start after a power
 //! failure does not check anything below it, so a lost page there would go unnoticed.
 
-use crate::scene::{NOW, Scene};
+use crate::scene::{NOW, Scene, TOPIC_ID};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec};
 use ottla_base::types::{LeaderEpoch, Offset};
-use ottla_disk::log::{Log, LogSettings};
+use ottla_disk::log::{Log, LogLocation, LogSettings, OpenHow};
 use shuttle::rand::{Rng, thread_rng};
+use std::sync::Arc;
 
 /// The log end offset before the truncation, and again after it.
 const END: Offset = 8;
@@ -21,8 +22,10 @@ pub fn run(scene: &Scene) {
         index_bytes: 1_200,
         ..LogSettings::default()
     };
-    let log = scene.partition(1, settings).log();
-    append(&log, 0);
+    append(&scene.partition(1, settings.clone()).log(), 0);
+    let log = reopen(scene, settings);
+    let retained = log.clone();
+    let retention = shuttle::thread::spawn(move || retained.apply_retention(NOW).expect("a log that works"));
     let flushed = log.clone();
     let flusher = shuttle::thread::spawn(move || flushed.flush(END, NOW).expect("a log that works"));
     if thread_rng().r#gen() {
@@ -32,10 +35,27 @@ pub fn run(scene: &Scene) {
             .expect("a log that works");
     }
     flusher.join().expect("the flush ends");
+    retention.join().expect("retention ends");
     // The flush has ended, so it cannot have covered these records.
     append(&log, 1);
     let flushed = log.recovery_point();
     assert!(flushed <= DIVERGES, "records up to {flushed} count as flushed");
+}
+
+/// After a start, retention has to read the timestamps of the segments from their files.
+fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
+    let how = OpenHow {
+        clean: true,
+        recovery_point: 0,
+        log_start: 0,
+        high_watermark: END,
+        replicated: false,
+        extent_at_stop: None,
+        is_own: true,
+        now: NOW,
+    };
+    let place = LogLocation::alone(scene.folder.join("1-t-0"), "t", 0, TOPIC_ID);
+    Arc::new(Log::open(place, Arc::new(settings), &how).expect("a log that works").0)
 }
 
 /// Appends records of one leader epoch until the log ends at `END`.

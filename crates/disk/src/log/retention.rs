@@ -17,8 +17,8 @@ impl Log {
         self.usable()?;
         let settings = self.settings();
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
-        // lock is fast.
-        if self.guarded(self.expendable(&self.segments(), &settings, now))? == 0 {
+        // lock is fast. An error means nothing here, because a truncation may be removing the files.
+        if matches!(self.expendable(&self.segments(), &settings, now), Ok(0)) {
             return Ok(0);
         }
         let mut writer = self.writer();
