@@ -185,10 +185,13 @@ impl LogDirs {
                 return Err(refuse(broken.reason.clone()));
             }
             let wished = table.take_wish(topic, partition);
-            match wished.filter(|dir| dir.is_online()) {
+            let dir = match wished.filter(|dir| dir.is_online()) {
                 Some(dir) => dir,
                 None => self.choose(&table, choice)?,
-            }
+            };
+            // The log counts while it is created, so that another one that is created meanwhile goes to another dir.
+            dir.logs.fetch_add(1, Ordering::Relaxed);
+            dir
         };
         let place = self.place(&dir, format!("{topic}-{partition}"), (topic, partition), topic_id);
         let make = || {
@@ -200,6 +203,8 @@ impl LogDirs {
             made => made,
         };
         let path = dir.path().display().to_string();
+        let mut table = self.table_mut();
+        dir.logs.fetch_sub(1, Ordering::Relaxed);
         let log = match made {
             Ok(log) => Arc::new(log),
             Err(error) => {
@@ -208,11 +213,10 @@ impl LogDirs {
                     dir,
                     reason: reason.clone(),
                 };
-                self.table_mut().broken.insert((topic.to_string(), partition), broken);
+                table.broken.insert((topic.to_string(), partition), broken);
                 return Err(refuse(reason));
             }
         };
-        let mut table = self.table_mut();
         // `fail` marks a dir as offline before it collects the logs in it, so no log slips through here.
         if !dir.is_online() {
             return Err(refuse(format!("log dir {path} is offline")));
