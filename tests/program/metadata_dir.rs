@@ -25,3 +25,19 @@ fn a_controller_has_the_directory_id_of_a_separate_metadata_dir() {
         .set("metadata.log.dir", &metadata);
     assert!(start.start().stop().0);
 }
+
+/// The lost records may have added other voters. The controller would then elect itself, and contradict them.
+#[test]
+fn a_controller_that_may_have_company_does_not_lead_alone_without_committed_records() {
+    let folder = TestFolder::make();
+    roles::format(folder.path(), 100, roles::CLUSTER, &["controller"]);
+    let start = || roles::controller(folder.path()).set("controller.quorum.auto.join.enable", "true");
+    assert!(start().start().stop().0);
+    std::fs::write(
+        folder.join("controller/__cluster_metadata-0/00000000000000000000.log"),
+        "",
+    )
+    .unwrap();
+    let refused = start().try_start().err();
+    assert!(refused.is_some_and(|said| said.contains("it lacks committed records")));
+}

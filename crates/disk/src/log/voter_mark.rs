@@ -78,6 +78,9 @@ impl VoterMark {
 
     /// Writes the mark if it is not there yet. Call this once the log is open.
     pub fn set(&mut self) -> io::Result<()> {
+        if self.file.is_some() {
+            return Ok(());
+        }
         if !self.is_there || self.was_replacing {
             self.write("")?;
             (self.is_there, self.was_replacing) = (true, false);
@@ -103,6 +106,9 @@ impl VoterMark {
         &mut self,
         replace_log: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
+        if !self.is_there {
+            return replace_log();
+        }
         self.write(REPLACING)?;
         replace_log()?;
         self.write("")?;
@@ -151,7 +157,7 @@ fn parse_committed(line: &str) -> Option<Committed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::test_folder::TestFolder;
+    use ottla_base::system::TestFolder;
 
     #[test]
     fn a_crash_while_a_snapshot_replaces_the_log_keeps_the_committed_offset() {

@@ -44,19 +44,14 @@ pub fn join(
     let mut opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
-        // The only voter has to go on with what it has.
-        let is_alone = is_only_voter(&opened, config);
-        if !is_alone {
-            recall_committed(&mark, &mut opened);
-        }
+        recall_committed(&mark, &mut opened, config).map_err(|error| failed(&error))?;
         // The only voter may get company before its next start.
-        let has_company = !is_alone || config.controller_quorum_auto_join() || config.quorum_addresses().len() > 1;
+        let expects_others = config.controller_quorum_auto_join() || config.quorum_addresses().len() > 1;
+        let has_company = expects_others || !is_only_voter(&opened, config);
         if has_company {
             warn_of_scram(config);
         }
-        if has_company || mark.is_there() {
-            opened.keep_mark(mark).map_err(|error| failed(&error))?;
-        }
+        opened.keep_mark(mark, has_company).map_err(|error| failed(&error))?;
     }
     Ok(Quorum::start(opened, identity, config, clock.clone()))
 }
@@ -83,17 +78,26 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
 }
 
 /// Tells the replica how far its log was committed before this start.
-fn recall_committed(mark: &VoterMark, opened: &mut Opened) {
+fn recall_committed(mark: &VoterMark, opened: &mut Opened, config: &BrokerConfig) -> Result<(), Failure> {
     let Some((epoch, offset)) = mark.committed().filter(|_| holds(Rule::RememberCommitted)) else {
-        return;
+        return Ok(());
     };
     opened.outline.committed_earlier = LogEnd { offset, epoch };
-    if opened.outline.lacks_committed() {
-        warn!(
-            "The metadata log lacks committed records up to offset {offset}. This controller votes only for one that has \
-             them. If none has, delete .ottla_voter in the log dir of each controller"
-        );
+    if !opened.outline.lacks_committed() {
+        return Ok(());
     }
+    // The lost records may have added the other voters. This node would elect itself, and contradict them.
+    if is_only_voter(opened, config) {
+        return Err(format!(
+            "it lacks committed records up to offset {offset}. Replace its folder with a copy of the active controller's. \
+             If there is no other controller, delete .ottla_voter in the log dir to go on without these records"
+        ));
+    }
+    warn!(
+        "The metadata log lacks committed records up to offset {offset}. This controller votes only for one that has \
+         them. If none has, delete .ottla_voter in the log dir of each controller"
+    );
+    Ok(())
 }
 
 /// SCRAM credentials are part of the metadata, which a node has only after a leader was elected.

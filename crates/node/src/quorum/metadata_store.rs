@@ -34,7 +34,7 @@ pub struct MetadataStore {
     progress: Mutex<Progress>,
     /// The latest committed batches, from which the `Observer` of this node reads.
     tail: Mutex<Tail>,
-    /// `None` unless this node is one of several controllers.
+    /// `None` unless this node is a controller.
     mark: Option<Mutex<VoterMark>>,
 }
 
@@ -104,9 +104,12 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// Writes the mark of a voter, and lets the store keep it up to date.
-    pub fn keep_mark(&mut self, mut mark: VoterMark) -> std::io::Result<()> {
-        mark.set()?;
+    /// Lets the store keep the mark of a controller up to date. It is written now if the controller `has_company`, or else
+    /// when a second voter is committed.
+    pub fn keep_mark(&mut self, mut mark: VoterMark, has_company: bool) -> std::io::Result<()> {
+        if has_company || mark.is_there() {
+            mark.set()?;
+        }
         self.store.mark = Some(Mutex::new(mark));
         Ok(())
     }
@@ -239,10 +242,10 @@ impl MetadataStore {
     /// Keeps the log from being opened again. After a restart the node would not know which records were committed, and
     /// would truncate them as the leader demands.
     pub fn note_conflict(&self, reason: &str) {
-        // Once the operator has deleted the file, the records may go.
-        let _ = self.mark.as_ref().map(|mark| mark.lock().forget_committed());
-        if let Err(error) = snapshots::write_conflict(self.files.folder(), reason) {
-            tracing::error!("{} cannot be written: {error}", snapshots::CONFLICT);
+        match snapshots::write_conflict(self.files.folder(), reason) {
+            // Once the operator has deleted the file, the records may go.
+            Ok(()) => drop(self.mark.as_ref().map(|mark| mark.lock().forget_committed())),
+            Err(error) => tracing::error!("{} cannot be written: {error}", snapshots::CONFLICT),
         }
     }
 
@@ -262,7 +265,13 @@ impl MetadataStore {
         self.files.log.advance_high_watermark(high_watermark);
         self.files.each_piece(progress.next, high_watermark, |piece| {
             batches(piece).try_for_each(|batch| self.apply(&mut progress, &batch))
-        })
+        })?;
+        let has_company = progress.cluster.voters.as_ref().is_some_and(VoterSet::has_several);
+        drop(progress);
+        match &self.mark {
+            Some(mark) if has_company => Ok(mark.lock().set()?),
+            _ => Ok(()),
+        }
     }
 
     fn apply(&self, progress: &mut Progress, batch: &Batch<'_>) -> Result<(), StoreError> {

@@ -16,6 +16,12 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Voters(Arc<[Voter]>);
 
+impl VoterSet {
+    pub fn has_several(&self) -> bool {
+        Voters::decode(self).is_some_and(|voters| voters.0.len() > 1)
+    }
+}
+
 impl Voters {
     pub(super) fn new(voters: impl IntoIterator<Item = Voter>) -> Voters {
         let mut voters: Vec<Voter> = voters.into_iter().collect();
