@@ -219,6 +219,13 @@ impl Dir {
             .try_for_each(|name| self.change_checkpoint(name, log, to, |known| known > to))
     }
 
+    /// Lowers the log start offset and the high watermark of a log that was truncated. Must be called before new records
+    /// are appended. Otherwise a start after a crash would take them for deleted, or for committed.
+    pub(crate) fn lower_visible_range(&self, log: &TopicPartition, start: Offset, end: Offset) -> io::Result<()> {
+        self.change_checkpoint(checkpoint::LOG_STARTS, log, start, |known| known > start)?;
+        self.change_checkpoint(checkpoint::HIGH_WATERMARKS, log, end, |known| known > end)
+    }
+
     /// Raises the recovery point of a log. Must be called before flushed records are compacted: above the recovery
     /// point, the next start after a power failure takes gaps for losses.
     pub(crate) fn raise_recovery_point(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {

@@ -97,6 +97,12 @@ impl Log {
         self.in_checkpoint(|dir, log| dir.lower_checkpoints(log, from))
     }
 
+    /// Moves the log start offset and the high watermark into what a truncation has left, in memory and in the checkpoints.
+    fn narrow_to(&self, start: Offset, end: Offset) -> io::Result<()> {
+        self.clamp_offsets(start, end);
+        self.in_checkpoint(|dir, log| dir.lower_visible_range(log, start, end))
+    }
+
     /// Flushes everything below an offset, and stores the new recovery point in the checkpoint.
     pub(crate) fn flush_for_good(&self, up_to: Offset, now: Timestamp) -> Result<(), Rejection> {
         self.flush(up_to, now)?;
@@ -154,7 +160,7 @@ impl Log {
             last.flush()?;
         }
         self.forget_epochs_from(end)?;
-        self.clamp_offsets(self.log_start().min(end), end);
+        self.narrow_to(self.log_start().min(end), end)?;
         if self.doubtful_from().is_some_and(|from| from >= end) {
             self.trust_all()?;
         }
@@ -219,7 +225,7 @@ impl Log {
         writer.last_snapshot = offset;
         writer.active_since = now;
         writer.folder_changed = true;
-        self.clamp_offsets(offset, offset);
+        self.narrow_to(offset, offset)?;
         self.trust_all()?;
         self.cleaning.cut_to(offset);
         self.publish_unstable(writer);
