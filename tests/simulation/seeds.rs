@@ -36,8 +36,9 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 7] = [
-    ("HoldUntilWritable", "marker-lost-everywhere"),
+const RULES_OF_STORIES: [(&str, &str); 8] = [
+    ("HoldUntilChecked", "marker-lost-everywhere"),
+    ("HoldUntilChecked", "marker-lost-and-coordinator-late"),
     ("RememberCommitted", "shortened-metadata-log"),
     ("DiscardUnsent", "late-forwarded-request"),
     ("FlushCuts", "torn-batch-returns"),

@@ -42,7 +42,10 @@ pub const ALL: &[Story] = &[
         Box::pin(transaction_lost_after_a_clean_stop(stage))
     }),
     story("marker-lost-everywhere", CLUSTER, |stage| {
-        Box::pin(marker_lost_everywhere(stage))
+        Box::pin(marker_lost_everywhere(stage, PARTS.name))
+    }),
+    story("marker-lost-and-coordinator-late", CLUSTER, |stage| {
+        Box::pin(marker_lost_everywhere(stage, "__transaction_state"))
     }),
 ];
 
@@ -259,13 +262,12 @@ async fn lose(stage: &Stage, damage: Damage, partitions: &str) {
     }
 }
 
-/// All replicas lose an abort marker, and the last of their brokers returns late. Until then the coordinator works, but
-/// the partition takes no marker. The producer's next transaction waits meanwhile. Its commit must not cover the aborted
-/// record.
-async fn marker_lost_everywhere(stage: &Stage) {
+/// All replicas lose an abort marker, and the last of their brokers returns late. Until then the topic `late` has no
+/// leader. The producer's next transaction waits meanwhile. Its commit must not cover the aborted record.
+async fn marker_lost_everywhere(stage: &Stage, late: &str) {
     let partition = PARTS.partition(0);
     let before_end = async {
-        set_config(TOPIC, PARTS.name, "min.insync.replicas", "3").await;
+        set_config(TOPIC, late, "min.insync.replicas", "3").await;
         stage.let_lead(1).await;
         for broker in [1, 2, 3] {
             take_copy(broker).await.expect("a copy");
@@ -283,7 +285,7 @@ async fn marker_lost_everywhere(stage: &Stage) {
         stage.cluster.start(1);
         let cluster = stage.cluster.clone();
         tokio::spawn(async move {
-            // By now broker 1 leads both the partition and its coordinator.
+            // Broker 1 is first, so that it comes to lead both the partition and its coordinator.
             sleep(Duration::from_secs(5)).await;
             cluster.start(2);
             sleep(Duration::from_secs(40)).await;

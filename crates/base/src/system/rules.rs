@@ -31,8 +31,8 @@ pub enum Rule {
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.
     CopyCompacted,
-    /// A partition that has lost a marker takes no records of open transactions until it can write that marker again.
-    HoldUntilWritable,
+    /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
+    HoldUntilChecked,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
     /// Elections and commits of the metadata quorum need more than half of the voters.

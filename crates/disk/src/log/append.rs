@@ -138,6 +138,12 @@ impl Log {
             header,
             body: &accepted.body,
         };
+        let ends_hold = matches!(how.proof, Proof::Unchanged(_));
+        if header.is_transactional() && !ends_hold && self.holds_transaction_of(&writer.producers, header.producer_id) {
+            // Producers and coordinators both retry this error.
+            let message = "It is not known yet whether the producer's last transaction is still open";
+            return Err(Rejection::new(ErrorCode::NotEnoughReplicas, message));
+        }
         let judge = Judge {
             origin: Some(how.origin),
             transaction_version: how.transaction_version,

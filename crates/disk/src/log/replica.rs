@@ -31,6 +31,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::Notify;
 use tracing::warn;
 
+/// The value of `held_below` while no transaction is held.
+const NOTHING_HELD: Offset = -1;
+
 /// Which replica a log belongs to, where its folder is, and what it shares with the other logs of its log dir.
 #[derive(Clone)]
 pub struct LogLocation {
@@ -118,9 +121,8 @@ pub struct Log {
     /// The first offset from which records may be missing or damaged. They are copied again from another replica.
     /// `i64::MAX` if the log is complete.
     doubtful: AtomicI64,
-    /// While set, open transactions accept no records. The broker sets it after a start that may have lost transaction
-    /// markers.
-    holds_transactions: AtomicBool,
+    /// Transactions that began below this offset are held: see `hold_transactions`.
+    held_below: AtomicI64,
     may_lack_markers: AtomicBool,
     /// Whether missing or damaged records were found, at the start or since.
     pub(super) has_lost_records: AtomicBool,
@@ -274,7 +276,7 @@ impl Log {
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
-            holds_transactions: AtomicBool::new(false),
+            held_below: AtomicI64::new(NOTHING_HELD),
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
             has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
@@ -590,19 +592,32 @@ impl Log {
         let _ = replace::remove_if_there(&self.folder.named(folder::UNCHECKED));
     }
 
-    /// Makes open transactions refuse records while `holds` is set. Otherwise new records could join a transaction
-    /// whose marker was lost.
+    /// Makes the transactions that are open now refuse records and markers, until this is called with `false`. Otherwise
+    /// the next transaction of their producers could join one whose marker was lost, or decide it.
     pub fn hold_transactions(&self, holds: bool) {
-        self.holds_transactions.store(holds, Ordering::Release);
+        let below = if holds { self.end_offset() } else { NOTHING_HELD };
+        self.held_below.store(below, Ordering::Release);
     }
 
     pub(super) fn holds_transactions(&self) -> bool {
-        self.holds_transactions.load(Ordering::Acquire)
+        self.held_below.load(Ordering::Acquire) != NOTHING_HELD
+    }
+
+    /// Whether the open transaction of this producer is held. The epoch does not matter, because a batch of the next epoch
+    /// would join it, too.
+    pub(super) fn holds_transaction_of(&self, producers: &Producers, id: ProducerId) -> bool {
+        let below = self.held_below.load(Ordering::Acquire);
+        below != NOTHING_HELD
+            && producers
+                .get(id)
+                .and_then(|producer| producer.txn_first_offset)
+                .is_some_and(|first| first < below)
     }
 
     /// Takes over the unfinished check for lost markers from the log that this one is about to replace.
     pub(super) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
-        self.hold_transactions(other.holds_transactions());
+        self.held_below
+            .store(other.held_below.load(Ordering::Acquire), Ordering::Release);
         self.has_lost_records
             .fetch_or(other.has_lost_records(), Ordering::AcqRel);
         if other.may_lack_markers() {

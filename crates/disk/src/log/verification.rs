@@ -187,12 +187,7 @@ impl Log {
     pub fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, Rejection> {
         let mut writer = self.writer();
         let guard = writer.producers.begin_verification(beginner, now)?;
-        // The epoch does not matter: a batch of the next epoch would join the open transaction, too.
-        let open_since = writer
-            .producers
-            .get(beginner.id)
-            .and_then(|producer| producer.txn_first_offset);
-        if open_since.is_some() && self.holds_transactions() {
+        if self.holds_transaction_of(&writer.producers, beginner.id) {
             let message = "It is not known yet whether the transaction is still open";
             return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));
         }

@@ -5,7 +5,7 @@
 //! starts after a power failure or with damaged files.
 //!
 //! For each of them, the transaction coordinators on this broker are asked how it has ended, and the marker is written
-//! again. A transaction that no coordinator knows is aborted, and its producer is fenced.
+//! again. If no coordinator knows a transaction, its producer is fenced, and then it is aborted.
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -31,8 +31,8 @@ use tracing::warn;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-/// Maximum time for which producers are blocked until all open transactions were checked. A partition that cannot take
-/// a marker yet stays blocked for longer, but it would refuse their records anyway.
+/// Maximum time for which the coordinators refuse producers until all open transactions were checked. These transactions
+/// themselves stay held in their partitions for as long as it takes.
 const LONGEST_HOLD: Duration = Duration::from_secs(30);
 
 /// What the check for hanging transactions needs.
@@ -49,9 +49,7 @@ pub struct Hanging {
 enum Look {
     /// The transaction has ended, or the check has ended it.
     Over,
-    /// No coordinator knew it, so the check has aborted it. Its producer may still be running.
-    Abandoned(Producer),
-    /// Its coordinator or another broker will end it.
+    /// Its coordinator or another broker will end it, or it is about to be aborted.
     Pending,
     /// The partition has no leader yet or takes no marker yet, or its coordinator is still loading.
     TooEarly,
@@ -68,16 +66,12 @@ struct Open {
     last_offset: Offset,
     /// Whether its partition may have lost markers. If not, it can hang only if a coordinator has lost records.
     may_lack_marker: bool,
+    /// Its producer, if no coordinator knows the transaction. That producer may still be running.
+    abandoned_by: Option<Producer>,
 }
 
-/// Result of one check of all open transactions.
-#[derive(Default)]
-struct Round {
-    /// Whether a check came too early.
-    is_early: bool,
-    /// The partitions that have a transaction to end, but take no marker yet.
-    unwritable: BTreeSet<(Uuid, PartitionId)>,
-}
+/// The partitions with a transaction whose check came too early.
+type Waiting = BTreeSet<(Uuid, PartitionId)>;
 
 /// The transactions that were open when the broker started.
 pub struct OpenTransactions {
@@ -93,7 +87,7 @@ impl OpenTransactions {
         let patience = async {
             sleep(LONGEST_HOLD).await;
             is_overdue.store(true, Ordering::Relaxed);
-            self.hanging.release(held.iter().filter(|held| takes_markers(held)));
+            self.hanging.transactions.hold_back(false);
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -102,10 +96,6 @@ impl OpenTransactions {
             _ = stop.wait_for(|stopping| *stopping) => {}
         }
     }
-}
-
-fn takes_markers(partition: &Partition) -> bool {
-    !holds(Rule::HoldUntilWritable) || (partition.role().leads && partition.has_enough_in_sync())
 }
 
 impl Hanging {
@@ -142,83 +132,83 @@ impl Hanging {
             .filter_map(|open| self.replicas.get(open.topic_id, open.index))
     }
 
-    /// Lets producers continue.
-    fn release<'a>(&self, held: impl Iterator<Item = &'a Arc<Partition>>) {
-        held.for_each(|partition| partition.hold_transactions(false));
-        self.transactions.hold_back(false);
-    }
-
     /// Checks the transactions again and again until all have ended. Producers are released after the first round in
     /// which no check came too early, or when the hold is overdue.
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>], is_overdue: &AtomicBool) {
-        let (mut pause, mut to_fence) = (FIRST_PAUSE, Vec::new());
+        let mut pause = FIRST_PAUSE;
         loop {
-            let round = self.look_at_all(&mut open, &mut to_fence).await;
+            let mut waiting = self.look_at_all(&mut open).await;
             let is_overdue = is_overdue.load(Ordering::Relaxed);
             // Only after the round, because a coordinator can tell less about a producer once it has fenced it.
-            if !round.is_early || is_overdue {
-                self.fence(&mut to_fence).await;
+            if waiting.is_empty() || is_overdue {
+                self.abort_abandoned(&mut open, &mut waiting).await;
             }
-            if (!round.is_early && to_fence.is_empty()) || is_overdue {
-                let is_writable = |held: &&Arc<Partition>| !round.unwritable.contains(&(held.topic_id, held.index));
-                self.release(held.iter().filter(is_writable));
+            if waiting.is_empty() || is_overdue {
+                let stays =
+                    |held: &Partition| waiting.contains(&(held.topic_id, held.index)) && holds(Rule::HoldUntilChecked);
+                held.iter()
+                    .filter(|held| !stays(held))
+                    .for_each(|held| held.hold_transactions(false));
+                self.transactions.hold_back(false);
             }
-            if open.is_empty() && to_fence.is_empty() {
+            if open.is_empty() {
                 return may_take_long(|| held.iter().for_each(|partition| partition.markers_are_complete()));
             }
             sleep(pause).await;
-            let is_urgent = round.is_early || !to_fence.is_empty();
-            pause = if is_urgent {
-                FIRST_PAUSE
-            } else {
+            pause = if waiting.is_empty() {
                 LONGEST_PAUSE.min(pause * 2)
+            } else {
+                FIRST_PAUSE
             };
         }
     }
 
     /// Checks each transaction once. Those that have ended leave `open`.
-    async fn look_at_all(&self, open: &mut Vec<Open>, to_fence: &mut Vec<Producer>) -> Round {
-        let mut round = Round::default();
+    async fn look_at_all(&self, open: &mut Vec<Open>) -> Waiting {
+        let mut waiting = Waiting::new();
+        for mut transaction in std::mem::take(open) {
+            let look = self.look_at(&mut transaction).await;
+            waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
+            open.extend((look != Look::Over).then_some(transaction));
+        }
+        waiting
+    }
+
+    /// Aborts the transactions that no coordinator knows. Each producer is fenced first: after a crash in between, it could
+    /// otherwise go on, and commit the rest of its transaction.
+    async fn abort_abandoned(&self, open: &mut Vec<Open>, waiting: &mut Waiting) {
         for transaction in std::mem::take(open) {
-            let place = (transaction.topic_id, transaction.index);
-            let partition = self.replicas.get(place.0, place.1);
-            let is_unwritable = partition.is_some_and(|partition| !takes_markers(&partition));
-            match self.look_at(&transaction).await {
-                Look::Over => {}
-                Look::Abandoned(producer) => to_fence.push(producer),
-                Look::Pending => open.push(transaction),
-                Look::TooEarly => {
-                    round.is_early = true;
-                    round.unwritable.extend(is_unwritable.then_some(place));
-                    open.push(transaction);
+            let look = match transaction.abandoned_by {
+                None => Look::Pending,
+                Some(producer) if self.transactions.fence(producer).await => {
+                    // The higher epoch fences the producer in this partition.
+                    self.end(&transaction, false, producer.epoch.saturating_add(1))
                 }
-            }
-        }
-        round
-    }
-
-    /// Fences these producers. If a coordinator fails to, the rest stays in the list.
-    async fn fence(&self, producers: &mut Vec<Producer>) {
-        while let Some(producer) = producers.last()
-            && self.transactions.fence(*producer).await
-        {
-            producers.pop();
+                Some(_) => Look::TooEarly,
+            };
+            waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
+            open.extend((look != Look::Over).then_some(transaction));
         }
     }
 
-    /// Checks one transaction, and ends it if it hangs.
-    async fn look_at(&self, open: &Open) -> Look {
-        let Some(partition) = self.replicas.get(open.topic_id, open.index) else {
+    /// The partition and the producer of a transaction, unless it has ended. If the producer has written something since
+    /// the start, the transaction is alive, and needs no check either.
+    fn unchanged(&self, open: &Open) -> Option<(Arc<Partition>, ActiveProducer)> {
+        let partition = self.replicas.get(open.topic_id, open.index)?;
+        let producer = partition.log().producer(open.producer_id)?;
+        let is_unchanged =
+            producer.txn_first_offset == Some(open.first_offset) && producer.last_offset == open.last_offset;
+        is_unchanged.then_some((partition, producer))
+    }
+
+    /// Checks one transaction, and ends it if its coordinator knows the outcome.
+    async fn look_at(&self, open: &mut Open) -> Look {
+        let Some((partition, producer)) = self.unchanged(open) else {
             return Look::Over;
         };
-        let log = partition.log();
-        // If the producer has written something since the start, the transaction is alive.
-        let is_unchanged = |known: &ActiveProducer| {
-            known.txn_first_offset == Some(open.first_offset) && known.last_offset == open.last_offset
-        };
-        let Some(producer) = log.producer(open.producer_id).filter(is_unchanged) else {
-            return Look::Over;
-        };
+        if open.abandoned_by.is_some() {
+            return Look::Pending;
+        }
         let image = self.published.image();
         let known = image.partition(open.topic_id, open.index);
         if !partition.role().leads {
@@ -228,7 +218,7 @@ impl Hanging {
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
         let is_only_here = known.is_some_and(|known| known.replicas.len() == 1);
-        let first = log.header_at(open.first_offset);
+        let first = partition.log().header_at(open.first_offset);
         let unended = Unended {
             producer: Producer {
                 id: producer.producer_id,
@@ -245,17 +235,45 @@ impl Hanging {
         let fate = self.transactions.fate(&image, &unended).await;
         let has_lost = |coordinator: &Arc<Partition>| coordinator.log().has_lost_records();
         let can_hang = open.may_lack_marker || self.unreplicated_coordinators().iter().any(has_lost);
-        let (commit, epoch) = match fate {
-            Err(ErrorCode::CoordinatorLoadInProgress) => return Look::TooEarly,
-            _ if !can_hang => return Look::Over,
-            Ok(Fate::Ended { commit, epoch }) => (commit, epoch),
-            // The higher epoch fences the producer in this partition.
-            Ok(Fate::Unknown) => (false, producer.epoch.saturating_add(1)),
-            Ok(Fate::Pending | Fate::Unclear) | Err(_) => return Look::Pending,
+        match fate {
+            Err(ErrorCode::CoordinatorLoadInProgress) => Look::TooEarly,
+            _ if !can_hang => Look::Over,
+            Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
+            Ok(Fate::Unknown) => {
+                open.abandoned_by = Some(unended.producer);
+                Look::Pending
+            }
+            Ok(Fate::Pending | Fate::Unclear) | Err(_) => Look::Pending,
+        }
+    }
+
+    /// Writes the marker that was lost. In `__consumer_offsets` it goes through the group coordinator, which has to
+    /// commit or drop the pending offsets.
+    fn end(&self, open: &Open, commit: bool, producer_epoch: ProducerEpoch) -> Look {
+        let Some((partition, producer)) = self.unchanged(open) else {
+            return Look::Over;
         };
-        // The group coordinator may still be loading, or too few replicas may be in sync.
-        if self.end(&partition, &producer, commit, epoch).is_err() {
-            return Look::TooEarly;
+        let ending = Ending {
+            producer_id: producer.producer_id,
+            producer_epoch,
+            coordinator_epoch: producer.coordinator_epoch.max(0),
+            commit,
+            transaction_version: 0,
+            // The producer may write more at any time.
+            proof: Proof::Unchanged(producer.last_offset),
+        };
+        let ended = if partition.topic == self.groups.topic() {
+            self.groups.end_transaction(partition.index, &ending)
+        } else {
+            let ended = partition.end_transaction(&ending, partition.role().leader_epoch, self.clock.now());
+            ended.map_err(|rejection| rejection.code)
+        };
+        match ended {
+            Ok(_) => {}
+            Err(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotEnoughReplicas) => return Look::TooEarly,
+            // The group coordinator begins a moment after the leadership.
+            Err(ErrorCode::NotCoordinator) if partition.role().leads => return Look::TooEarly,
+            Err(_) => return Look::Pending,
         }
         warn!(
             "{}-{}: the end of the transaction that producer {} began at offset {} was lost; it is {} now",
@@ -265,35 +283,7 @@ impl Hanging {
             open.first_offset,
             if commit { "committed" } else { "aborted" }
         );
-        match fate {
-            Ok(Fate::Unknown) => Look::Abandoned(unended.producer),
-            _ => Look::Over,
-        }
-    }
-
-    /// Writes the marker that was lost. In `__consumer_offsets` it goes through the group coordinator, which has to
-    /// commit or drop the pending offsets.
-    fn end(
-        &self,
-        partition: &Partition,
-        producer: &ActiveProducer,
-        commit: bool,
-        producer_epoch: ProducerEpoch,
-    ) -> Result<(), ErrorCode> {
-        let ending = Ending {
-            producer_id: producer.producer_id,
-            producer_epoch,
-            coordinator_epoch: producer.coordinator_epoch.max(0),
-            commit,
-            transaction_version: 0,
-            // The producer may have written more while the coordinators were asked.
-            proof: Proof::Unchanged(producer.last_offset),
-        };
-        if partition.topic == self.groups.topic() {
-            return self.groups.end_transaction(partition.index, &ending).map(drop);
-        }
-        let ended = partition.end_transaction(&ending, partition.role().leader_epoch, self.clock.now());
-        ended.map(drop).map_err(|rejection| rejection.code)
+        Look::Over
     }
 }
 
@@ -310,6 +300,7 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             first_offset,
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
+            abandoned_by: None,
         });
     open.collect()
 }

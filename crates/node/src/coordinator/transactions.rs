@@ -160,21 +160,24 @@ impl TransactionCoordinators {
         // are asked.
         let command = || Command::Fate(unended.clone());
         let answers = self.topic.coordinators.run_all(command).await;
+        let mut lacks_answers = false;
+        for answer in &answers {
+            match answer {
+                Ok(Reply::Fate(Fate::Unknown)) => {}
+                Ok(Reply::Fate(fate)) => return Ok(*fate),
+                Ok(_) | Err(_) => lacks_answers = true,
+            }
+        }
         let partitions = image.topic(TOPIC).map_or(&[][..], |known| known.partitions());
         let own = self.node_id();
-        let soon_here =
-            |known: &&Arc<metadata::Partition>| known.leader == own || (known.leader < 0 && known.may_be_elected(own));
-        if answers.len() < partitions.iter().filter(soon_here).count() {
+        // After a power failure, any replica may be elected, even one that is not eligible any more.
+        let may_come = |known: &&Arc<metadata::Partition>| {
+            known.leader == own || (known.leader < 0 && known.replicas.contains(&own))
+        };
+        if lacks_answers || answers.len() < partitions.iter().filter(may_come).count() {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         let are_all_here = answers.len() == partitions.len();
-        for answer in answers {
-            match answer? {
-                Reply::Fate(Fate::Unknown) => {}
-                Reply::Fate(fate) => return Ok(fate),
-                _ => return Err(ErrorCode::UnknownServerError),
-            }
-        }
         // The transaction is unknown only if every coordinator of the cluster has been asked.
         if are_all_here {
             Ok(Fate::Unknown)

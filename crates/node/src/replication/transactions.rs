@@ -39,8 +39,7 @@ impl Partition {
         begun.map_err(|rejection| rejection.code)
     }
 
-    /// Makes open transactions refuse records while `holds` is set. The lock keeps a move from replacing the log
-    /// meanwhile.
+    /// See `Log::hold_transactions`. The lock keeps a move from replacing the log meanwhile.
     pub(crate) fn hold_transactions(&self, holds: bool) {
         self.held().log.hold_transactions(holds);
     }

@@ -1,7 +1,7 @@
 //! Tests of log dirs: shutdown and start, stray folders, moves, and dirs that fail.
 
 use crate::log::dirs::Choice;
-use crate::log::tests::world::{NOW, TOPIC_ID, batch, transactional};
+use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, transactional, unverified};
 use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
@@ -1012,4 +1012,41 @@ fn a_copy_is_no_longer_doubtful_once_its_log_is_complete_again() {
     broker.copy();
     let moved = broker.finish_move();
     assert_eq!((moved.doubtful_from(), moved.end_offset()), (None, 12));
+}
+
+#[test]
+fn a_truncation_below_the_log_start_offset_lowers_it_in_the_checkpoint() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.delete_records(15).unwrap();
+    assert!(broker.dirs.checkpoint_log_starts().is_empty());
+    log.truncate_to(2, NOW).unwrap();
+    drop(log);
+    broker.fill(0, 3);
+    let (broker, _) = broker.restart(false);
+    let log = broker.dirs.get("t", 0).unwrap();
+    assert_eq!((log.log_start(), log.end_offset()), (2, 5));
+}
+
+#[test]
+fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
+    let broker = Broker::start();
+    broker.create(0);
+    let log = broker.dirs.get("t", 0).unwrap();
+    let write = |producer, epoch, sequence| {
+        log.append(&transactional(producer, epoch, sequence), &unverified(), NOW)
+            .is_ok()
+    };
+    let end = |producer| {
+        log.append(&marker(producer, 2, false), &How::coordinator(0), NOW)
+            .is_ok()
+    };
+    assert!(write(7, 0, 0));
+    log.hold_transactions(true);
+    assert!(!write(7, 1, 0) && !end(7));
+    assert!(write(8, 0, 0) && end(8));
+    log.hold_transactions(false);
+    assert!(end(7));
 }
