@@ -26,12 +26,20 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
         if (!environment.getProperty("ottla.enabled", Boolean.class, false) || environment.getPropertySources().contains(NAME)) {
             return;
         }
-        OttlaBroker broker = OttlaBroker.start(settings(environment));
+        Map<String, String> settings = settings(environment);
+        OttlaBroker broker = OttlaBroker.start(settings);
         String address = broker.bootstrapServers();
         // These come first, so that a test never reaches the cluster that the application's own configuration names.
-        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address, "spring.kafka.bootstrap-servers", address));
-        for (String client : new String[] {"consumer", "producer", "streams"}) {
-            addresses.put("spring.kafka." + client + ".bootstrap-servers", address);
+        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address));
+        for (String client : new String[] {"", "admin.", "consumer.", "producer.", "streams."}) {
+            String prefix = "spring.kafka." + client;
+            addresses.put(prefix + "bootstrap-servers", address);
+            addresses.put(prefix + "properties.bootstrap.servers", address);
+            // The broker has no TLS and no logins, unless the test gives it other listeners.
+            if (!settings.containsKey("listeners")) {
+                addresses.put(prefix + "security.protocol", "PLAINTEXT");
+                addresses.put(prefix + "properties.security.protocol", "PLAINTEXT");
+            }
         }
         environment.getPropertySources().addFirst(new MapPropertySource(NAME, addresses));
         context.getBeanFactory().registerSingleton(NAME, broker);
