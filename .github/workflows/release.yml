@@ -165,7 +165,10 @@ jobs:
         run: |
           # The changelog's links are relative to the repository.
           scripts/check-release "$TAG" | sed "s,](docs/,]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/docs/,g" >target/notes.md
-          gh release view "$TAG" >/dev/null || gh release create "$TAG" --verify-tag --title "Ottla ${TAG#v}" --notes-file target/notes.md target/packages/*
+          # The release may exist already, from an earlier attempt or because it was made on GitHub's page.
+          gh release view "$TAG" >/dev/null || gh release create "$TAG" --draft --verify-tag --title "Ottla ${TAG#v}" --notes-file target/notes.md
+          gh release upload "$TAG" --clobber target/packages/*
+          gh release edit "$TAG" --draft=false
       - name: Move the action's tag, such as v0, to this release
         run: git push --force origin "HEAD:refs/tags/${TAG%%.*}"
 
