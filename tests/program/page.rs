@@ -372,3 +372,30 @@ fn wrong_values_in_a_form_change_nothing() {
         assert_eq!(browser.post(&format!("/api/{path}"), &form).0, 400, "{path}");
     }
 }
+
+#[test]
+fn an_open_broker_on_a_loopback_address_is_not_shown_to_other_machines_unless_it_is_named() {
+    let folder = TestFolder::make();
+    let named = Start::on(folder.path()).set("ottla.http.client.listener.name", "plaintext");
+    for (start, status) in [(Start::on(folder.path()), 403), (named, 200)] {
+        let (broker, browser) = open(start);
+        assert_eq!(
+            browser.send("GET /api/cluster", "X-Forwarded-For: 192.0.2.1\r\n", "").0,
+            status
+        );
+        broker.stop();
+    }
+}
+
+#[test]
+fn a_wrong_password_on_the_page_is_logged_once_per_address() {
+    let folder = TestFolder::make();
+    let (broker, stranger) = open(users::broker(folder.path()));
+    for _ in 0..2 {
+        assert_eq!(stranger.log_in("alice", "wrong").err(), Some(401));
+    }
+    assert_eq!(
+        broker.stop().1.matches("Failed authentication on the web page").count(),
+        1
+    );
+}

@@ -23,7 +23,7 @@ use ottla_remote::client::settings::{ClientSettings, Login};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::info;
+use tracing::warn;
 
 /// Time limit for connecting and for each step of a login. The listener may delay a login by a second.
 const CONNECTING: Duration = Duration::from_secs(3);
@@ -159,14 +159,15 @@ impl<'a> Entry<'a> {
         Ok(viewer)
     }
 
-    /// Refuses a browser on another machine if an open listener is bound to a loopback address. That address is all that
-    /// protects its records. An operator who names the listener in the configuration wants to show them.
+    /// Refuses a browser that could not connect to the listener itself, because that is bound to a loopback address or
+    /// admits only some addresses. An operator who names the listener in the configuration wants to lend it.
     fn check_reach(&self, request: &Request) -> Result<(), Response> {
-        let is_unprotected = !self.needs_login && self.config.http_client_listener().is_none();
-        if is_unprotected && self.own.is_local && !request.peer.is_loopback() {
+        let is_restricted = self.own.is_local || self.config.max_connections_per_ip() == 0;
+        let is_elsewhere = !request.peer.is_loopback() || (request.is_forwarded && !self.needs_login);
+        if is_restricted && is_elsewhere && self.config.http_client_listener().is_none() {
             let listener = self.listener;
             let reason = format!(
-                "This broker serves only clients on its own machine. To show its data to others, set \
+                "This broker does not serve clients on all machines. To show its data to them, set \
                  ottla.http.client.listener.name={listener}."
             );
             return Err(Response::text(403, reason));
@@ -200,10 +201,11 @@ impl<'a> Entry<'a> {
         if !self.needs_login {
             return Err(Response::text(400, "This cluster needs no login."));
         }
+        self.check_reach(request)?;
         let (form, sessions) = (Form::of(request)?, &self.watched.page.sessions);
         let credentials = Arc::new(Credentials {
-            user: form.required("user")?.to_owned(),
-            password: form.required("password")?.to_owned(),
+            user: form.name("user")?.to_owned(),
+            password: form.name("password")?.to_owned(),
         });
         let busy = |_| Response::text(429, "Too many logins at once. Try again.");
         // Logins wait in a queue, so that a few connections with wrong passwords cannot lock other users out.
@@ -215,7 +217,10 @@ impl<'a> Entry<'a> {
             Ok(_) => {}
             // The broker's text names the mechanism, which would reveal whether the user exists.
             Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
-                info!(peer = %request.peer, "a login on the web page has failed");
+                // The listener logs the failure, too, but with the address of this node.
+                if sessions.is_news(request.peer, self.watched.services.process.clock.uptime()) {
+                    warn!(peer = %request.peer, "Failed authentication on the web page");
+                }
                 return Err(Response::text(401, "The user or the password is wrong."));
             }
             Err(failure) => return Err(failure.into()),
@@ -241,12 +246,18 @@ impl<'a> Entry<'a> {
             connect_patience: CONNECTING,
         });
         client.know(services.metadata.node_id, self.own.address.clone());
-        let may_describe = services.security.authorizer.as_ref().is_none_or(|authorizer| {
-            let image = services.metadata.image();
-            let rule = authorizer.judge(image.acls(), &viewer.asker, Operation::Describe, Resource::Cluster);
-            rule.allows()
-        });
-        Cluster::new(client, may_describe)
+        Cluster::new(client, self.allows(viewer, Operation::Describe, Resource::Cluster))
+    }
+
+    /// Whether the brokers would allow this. The page leaves out what they would refuse, because they log each refusal.
+    pub fn allows(&self, viewer: &Viewer, operation: Operation, resource: Resource<'_>) -> bool {
+        let services = &self.watched.services;
+        let authorizer = services.security.authorizer.as_ref();
+        authorizer.is_none_or(|authorizer| {
+            authorizer
+                .judge(services.metadata.image().acls(), &viewer.asker, operation, resource)
+                .allows()
+        })
     }
 
     /// Chooses the SASL mechanism: SCRAM if the user has such credentials, else PLAIN. Trying one after the other would

@@ -18,8 +18,9 @@ use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_schema::fetch_response::FetchResponse;
+use ottla_schema::metadata_response::MetadataResponseTopic;
 use ottla_schema::writer::Records;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Last version of Fetch that uses topic names instead of ids.
@@ -92,6 +93,14 @@ struct Shown {
 }
 
 impl Shown {
+    fn comes_before(&self, other: &Shown, newest_first: bool) -> bool {
+        if newest_first {
+            self.timestamp > other.timestamp
+        } else {
+            self.timestamp < other.timestamp
+        }
+    }
+
     fn of(partition: PartitionId, record: &Record<'_>) -> Shown {
         let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
         let headers = record.headers().take(MOST_HEADERS);
@@ -117,22 +126,27 @@ fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
 }
 
 /// One page of messages. `covered` has the offsets of each partition that need not be read again, and `more` says
-/// whether the ranges go on after this page.
+/// whether the ranges go on after this page. `incomplete` lists the partitions with messages that could not be read.
 pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
     let query = Query::of(request);
-    let ranges = ranges(cluster, &query).await?;
+    let topic = cluster.topic(query.topic).await?;
+    let ranges = ranges(cluster, &topic, &query).await?;
+    let all = topic.partitions.iter().map(|partition| partition.partition_index);
+    let mut incomplete: BTreeSet<_> = all
+        .filter(|index| query.partition.is_none_or(|only| only == *index))
+        .collect();
     let (mut page, mut covered) = (Vec::new(), BTreeMap::new());
     for (partition, leader, range) in &ranges {
         let mut source = Source {
             cluster,
             partition,
             leader: *leader,
+            is_complete: true,
         };
-        let (messages, read) = if query.newest_first {
-            source.last(range.clone(), query.count).await?
-        } else {
-            source.first(range.clone(), query.count).await?
-        };
+        let (messages, read) = source.read_for(&page, range, &query).await?;
+        if source.is_complete {
+            incomplete.remove(&partition.index);
+        }
         covered.insert(partition.index, read);
         page = merge(page, messages, query.newest_first);
         // Messages that do not fit are left for the next page.
@@ -158,15 +172,18 @@ pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
         ),
         ("covered", Json::Object(covered.collect())),
         ("more", Json::Bool(more)),
+        ("incomplete", Json::List(incomplete.iter().map(Json::number).collect())),
+        ("id", Json::text(topic.topic_id.to_string())),
     ]))
 }
 
 /// The leader and the wanted offsets of each partition. Partitions that are not available are left out.
 async fn ranges(
     cluster: &mut Cluster,
+    topic: &MetadataResponseTopic,
     query: &Query<'_>,
 ) -> Result<Vec<(TopicPartition, NodeId, Range<Offset>)>, Failure> {
-    let mut leaders = leaders_of(&[cluster.topic(query.topic).await?]);
+    let mut leaders = leaders_of(std::slice::from_ref(topic));
     leaders.retain(|partition, _| query.partition.is_none_or(|index| index == partition.index));
     let (log_starts, log_ends) = (
         cluster.offsets(&leaders, EARLIEST).await,
@@ -197,14 +214,7 @@ async fn ranges(
 fn merge(one: Vec<Shown>, other: Vec<Shown>, newest_first: bool) -> Vec<Shown> {
     let (mut merged, mut other) = (Vec::new(), other.into_iter().peekable());
     for message in one {
-        let comes_before = |candidate: &Shown| {
-            if newest_first {
-                candidate.timestamp > message.timestamp
-            } else {
-                candidate.timestamp < message.timestamp
-            }
-        };
-        while let Some(earlier) = other.next_if(comes_before) {
+        while let Some(earlier) = other.next_if(|candidate| candidate.comes_before(&message, newest_first)) {
             merged.push(earlier);
         }
         merged.push(message);
@@ -218,9 +228,38 @@ struct Source<'a> {
     cluster: &'a mut Cluster,
     partition: &'a TopicPartition,
     leader: NodeId,
+    /// `false` once a request has failed, or a batch could not be read.
+    is_complete: bool,
 }
 
 impl Source<'_> {
+    /// The messages that may get on the page. If that is full already, this reads only a few at first, so that a topic
+    /// with many partitions does not use up the viewer's fetch quota.
+    async fn read_for(
+        &mut self,
+        page: &[Shown],
+        range: &Range<Offset>,
+        query: &Query<'_>,
+    ) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+        let rival = page.last().filter(|_| full_page(page, query.count).is_some());
+        let mut count = if rival.is_some() { 1 } else { query.count };
+        loop {
+            let (messages, read) = if query.newest_first {
+                self.last(range.clone(), count).await?
+            } else {
+                self.first(range.clone(), count).await?
+            };
+            let fits = messages
+                .last()
+                .zip(rival)
+                .is_some_and(|(own, rival)| own.comes_before(rival, query.newest_first));
+            if !fits || count >= query.count || read == *range {
+                return Ok((messages, read));
+            }
+            count = query.count.min(count * 4);
+        }
+    }
+
     /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
     /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
     async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
@@ -254,12 +293,13 @@ impl Source<'_> {
             let before = next;
             for batch in batches(&self.fetch(next).await?) {
                 // Skip unreadable records, so that the page shows the others.
-                let _ = batch.for_each_record(LARGEST_BATCH, |record| {
+                let walked = batch.for_each_record(LARGEST_BATCH, |record| {
                     if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
                         messages.push(Shown::of(self.partition.index, &record));
                     }
                     record.offset < range.end && full_page(&messages, count).is_none()
                 });
+                self.is_complete &= walked.is_ok();
                 if let Some(last) = messages.last().filter(|_| full_page(&messages, count).is_some()) {
                     next = last.offset + 1;
                     break;
@@ -277,9 +317,17 @@ impl Source<'_> {
     async fn fetch(&mut self, from: Offset) -> Result<Bytes, Failure> {
         let request = fetch(&self.partition.topic, self.partition.index, from);
         let answer: Option<FetchResponse> = self.cluster.ask(self.leader, WITH_NAMES, &request).await;
+        let is_throttled = answer.as_ref().is_some_and(|answer| answer.throttle_time_ms > 0);
         let topics = answer.into_iter().flat_map(|answer| answer.responses);
-        let Some(found) = topics.flat_map(|topic| topic.partitions).next() else {
-            return Ok(Bytes::new());
+        let found = topics.flat_map(|topic| topic.partitions).next();
+        self.is_complete &= found.as_ref().is_some_and(|found| found.error_code == 0);
+        let Some(found) = found else {
+            let message = "The fetch quota of this user is used up. Choose one partition, or try again later.";
+            return if is_throttled {
+                Err(Failure::new(ErrorCode::ThrottlingQuotaExceeded, message))
+            } else {
+                Ok(Bytes::new())
+            };
         };
         if found.error_code != ErrorCode::NotLeaderOrFollower.code() {
             Failure::check(found.error_code, None)?;

@@ -25,6 +25,7 @@ use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Lane;
+use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_remote::client::failure::Failure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -121,8 +122,8 @@ async fn data(watched: &Watched, request: &Request) -> Answer {
 async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
     let viewer = entry.viewer(request)?;
     let mut cluster = entry.connect(&viewer, cluster::READING);
-    request.query.iter().try_for_each(|(_, value)| short(value).map(drop))?;
     let name = |name| request.value(name).unwrap_or_default();
+    short(name("topic")).and(short(name("group")))?;
     let found = match request.path.as_str() {
         "/api/session" => Ok(Json::of([
             ("cluster", Json::text(watched.services.metadata.cluster_id.as_str())),
@@ -131,7 +132,10 @@ async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer
             ("writes", Json::Bool(watched.page.may_write(request))),
         ])),
         "/api/cluster" => topics::list(&mut cluster).await,
-        "/api/topic" => topics::describe(&mut cluster, name("topic")).await,
+        "/api/topic" => {
+            let with_configs = entry.allows(&viewer, Operation::DescribeConfigs, Resource::Topic(name("topic")));
+            topics::describe(&mut cluster, name("topic"), with_configs).await
+        }
         "/api/traffic" => topics::traffic(watched, &mut cluster).await,
         "/api/messages" => messages::read(&mut cluster, request).await,
         "/api/groups" => groups::list(&mut cluster, request.value("topic")).await,
@@ -246,6 +250,7 @@ impl From<Failure> for Response {
             | ErrorCode::GroupAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed => 403,
             ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => 404,
+            ErrorCode::ThrottlingQuotaExceeded => 429,
             ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::NetworkException => 503,
             _ => 400,
         };

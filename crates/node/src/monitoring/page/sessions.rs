@@ -10,6 +10,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::system;
 use std::collections::HashMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -20,6 +21,8 @@ const MOST_PER_USER: usize = 32;
 /// Maximum number of logins that are checked at once. The listener delays each failure, so this limits how fast
 /// passwords can be guessed, and guessers cannot occupy the whole HTTP server.
 const MOST_LOGINS: usize = 4;
+/// Failed logins from one address are logged once in this time. `MOST_LOGINS` limits how many addresses that can be.
+const QUIET_MS: i64 = 60_000;
 
 /// The user and the password from the login form.
 pub struct Credentials {
@@ -32,6 +35,8 @@ pub struct Sessions {
     /// The credentials and the end of each session, by token.
     open: Mutex<HashMap<String, (Arc<Credentials>, Uptime)>>,
     pub logins: Semaphore,
+    /// When a failed login from each address was last logged.
+    logged: Mutex<HashMap<IpAddr, Uptime>>,
 }
 
 impl Default for Sessions {
@@ -39,6 +44,7 @@ impl Default for Sessions {
         Sessions {
             open: Mutex::default(),
             logins: Semaphore::new(MOST_LOGINS),
+            logged: Mutex::default(),
         }
     }
 }
@@ -64,6 +70,15 @@ impl Sessions {
         let open = self.open.lock();
         let (credentials, until) = open.get(token)?;
         (*until > now).then(|| credentials.clone())
+    }
+
+    /// Whether a failed login from this address should be logged.
+    pub fn is_news(&self, address: IpAddr, now: Uptime) -> bool {
+        let mut logged = self.logged.lock();
+        logged.retain(|_, at| now - *at < QUIET_MS);
+        let is_news = !logged.contains_key(&address);
+        logged.entry(address).or_insert(now);
+        is_news
     }
 
     /// Ends the session of this request, if it has one.

@@ -86,7 +86,7 @@ pub async fn list(cluster: &mut Cluster) -> Answer {
 }
 
 /// One topic with its partitions and its configuration.
-pub async fn describe(cluster: &mut Cluster, name: &str) -> Answer {
+pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> Answer {
     let topic = cluster.topic(name).await?;
     let logs = Logs::of(cluster, slice::from_ref(&topic)).await;
     let ids = |ids: &[NodeId]| Json::List(ids.iter().map(Json::number).collect());
@@ -106,7 +106,14 @@ pub async fn describe(cluster: &mut Cluster, name: &str) -> Answer {
     Ok(Json::of([
         ("summary", logs.summary(&topic)),
         ("partitions", partitions),
-        ("configs", configs(cluster, name).await?),
+        (
+            "configs",
+            if with_configs {
+                configs(cluster, name).await?
+            } else {
+                Json::Null
+            },
+        ),
     ]))
 }
 

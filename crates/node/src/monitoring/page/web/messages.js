@@ -93,6 +93,10 @@ class MessagesTab {
     if (query !== this.query) return
     this.isLoading = this.more.disabled = false
     if (page.error) return this.status.replaceChildren(styled('bad', explain(page.error)))
+    // The topic was deleted and created again, so the known offsets mean nothing.
+    if (Object.keys(this.covered).length && page.id !== this.topicId) return this.reload()
+    this.topicId = page.id
+    this.incomplete = page.incomplete
     for (const [partition, [start, end]] of Object.entries(page.covered)) {
       const known = this.covered[partition] ?? [start, end]
       this.covered[partition] = [Math.min(known[0], start), Math.max(known[1], end)]
@@ -121,6 +125,7 @@ class MessagesTab {
     for (const line of lines) line.hidden = !this.words.finds(...line.texts)
     const shown = lines.filter(line => !line.hidden).length
     this.status.textContent = lines.length ? `${number(shown)} of ${number(lines.length)} loaded` : 'No messages.'
+    if (this.incomplete?.length) this.status.append(' ', styled('warning', `Some messages of partition ${this.incomplete.join(', ')} cannot be read.`))
   }
 }
 
