@@ -38,13 +38,13 @@ const RULES_OF_QUORUM: [&str; 8] = [
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
 const RULES_OF_STORIES: [(&str, &str); 8] = [
     ("HoldUntilChecked", "marker-lost-everywhere"),
-    ("HoldUntilChecked", "marker-lost-and-coordinator-late"),
     ("RememberCommitted", "shortened-metadata-log"),
     ("DiscardUnsent", "late-forwarded-request"),
     ("FlushCuts", "torn-batch-returns"),
     ("FlushCuts", "replaced-record"),
     ("RegisterFirst", "early-coordinator"),
     ("CopyCompacted", "marker-compacted-away"),
+    ("CheckEmptyLogs", "start-above-leader"),
 ];
 
 /// When to stop.

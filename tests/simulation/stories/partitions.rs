@@ -42,6 +42,9 @@ pub const ALL: &[Story] = &[
         Box::pin(new_disk_with_old_id(stage))
     }),
     story("flipped-epoch", CLUSTER, |stage| Box::pin(flipped_epoch(stage))),
+    story("start-above-leader", CLUSTER, |stage| {
+        Box::pin(start_above_leader(stage))
+    }),
 ];
 
 /// The segments of one replica are missing when it restarts, but its checkpoint files still exist.
@@ -51,6 +54,25 @@ async fn missing_logs(stage: &Stage) {
     sleep(Duration::from_secs(5)).await;
     stage.cluster.stop(3).await;
     stage.damage(Damage::MissingLogs, 3, "numbers-0");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// All brokers lost the end of a log in which records had been deleted, and only one kept the new log start offset. So
+/// its log is empty. Meanwhile the others have used these offsets for new records.
+async fn start_above_leader(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.let_lead(1).await;
+    stage.write(partition, 2).await;
+    stage.cluster.kill(3).await;
+    let folder = stage.cluster.folder(3);
+    let checkpoint = folder.join("log-start-offset-checkpoint");
+    std::fs::write(checkpoint, "0\n1\nlong 0 50\n").expect("the folder of a node that does not run");
+    disk::flush_all(&folder).expect("the folder of a node that does not run");
+    disk::note_loss(3);
+    stage.write(partition, 60).await;
     stage.cluster.start(3);
     stage.let_lead(3).await;
     stage.judge(partition).await;

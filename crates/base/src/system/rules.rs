@@ -31,6 +31,8 @@ pub enum Rule {
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.
     CopyCompacted,
+    /// A replica with an empty log counts as in sync only if the log begins where the leader's does.
+    CheckEmptyLogs,
     /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
     HoldUntilChecked,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.

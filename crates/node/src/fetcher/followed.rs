@@ -311,6 +311,7 @@ mod tests {
         Standing {
             end,
             is_to_be_cut: false,
+            is_start_unchecked: false,
             last_epoch: 3,
             log_start: 0,
             high_watermark: 5,

@@ -95,9 +95,9 @@ pub const BEHIND_ALL_LOGS: Offset = Offset::MAX;
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
 fn partition(index: PartitionId, asked: Asked, most_bytes: i32) -> FetchPartition {
     let Asked { leader_epoch, standing } = asked;
-    if standing.is_to_be_cut {
-        // If it requested the end of its log, this replica could join the ISR, be elected, and bring back records that
-        // must be truncated.
+    if standing.is_to_be_cut || standing.is_start_unchecked {
+        // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
+        // that must be truncated, or lack those before its start.
         return FetchPartition {
             partition: index,
             current_leader_epoch: leader_epoch,
@@ -145,6 +145,7 @@ mod tests {
             let standing = Standing {
                 end: 7,
                 is_to_be_cut,
+                is_start_unchecked: false,
                 last_epoch: 3,
                 log_start: 0,
                 high_watermark: 5,

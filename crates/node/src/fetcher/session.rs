@@ -108,6 +108,7 @@ mod tests {
         let standing = Standing {
             end,
             is_to_be_cut: false,
+            is_start_unchecked: false,
             last_epoch: 0,
             log_start: 0,
             high_watermark: 0,

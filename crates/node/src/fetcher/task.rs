@@ -339,7 +339,11 @@ impl Fetcher {
             });
             let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
             let done = self.act(&key, |partition| {
-                let standing = match range?.reset(asked.standing.end) {
+                let range = range?;
+                if asked.standing.is_start_unchecked {
+                    return may_take_long(|| partition.check_start(epoch, range.start, now));
+                }
+                let standing = match range.reset(asked.standing.end) {
                     Reset::CutTo(offset) => may_take_long(|| partition.cut(epoch, offset, now))?,
                     Reset::StartAt(offset) => may_take_long(|| partition.start_over(epoch, offset, now))?,
                     Reset::AskAgain if asked.standing.last_epoch > epoch => {

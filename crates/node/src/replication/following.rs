@@ -28,6 +28,8 @@ pub struct Standing {
     /// Whether records after `end` are missing or damaged. They are truncated once the leader has answered. Until then
     /// this replica must not count as in sync.
     pub is_to_be_cut: bool,
+    /// Whether the log is empty, and its start must be compared with the leader's before this replica counts as in sync.
+    pub is_start_unchecked: bool,
     /// Latest leader epoch in the log; -1 if there is none.
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
@@ -157,7 +159,38 @@ impl Partition {
 
     /// Removes all records, because the leader's log begins after the end of this one.
     pub(crate) fn start_over(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |held| held.log.truncate_fully_and_start_at(offset, now))
+        self.change(epoch, now, |held| {
+            held.log.truncate_fully_and_start_at(offset, now)?;
+            self.start_checked_in.store(epoch, Ordering::Relaxed);
+            Ok(())
+        })
+    }
+
+    /// Lets an empty log begin where the leader's does.
+    pub(crate) fn check_start(
+        &self,
+        epoch: LeaderEpoch,
+        leaders_start: Offset,
+        now: Timestamp,
+    ) -> Result<Standing, Rejection> {
+        self.change(epoch, now, |held| {
+            if self.is_start_unchecked(held) && held.log.log_start() != leaders_start {
+                held.log.truncate_fully_and_start_at(leaders_start, now)?;
+            }
+            self.start_checked_in.store(epoch, Ordering::Relaxed);
+            Ok(())
+        })
+    }
+
+    /// An empty log has no leader epochs, so the leader cannot tell whether it diverges. After a loss or an unclean
+    /// election, the leader may have new records at offsets that were deleted here.
+    fn is_start_unchecked(&self, held: &Held) -> bool {
+        let start = held.log.log_start();
+        !held.may_be_elected
+            && start > 0
+            && start == held.log.end_offset()
+            && self.start_checked_in.load(Ordering::Relaxed) != held.role.leader_epoch
+            && holds(Rule::CheckEmptyLogs)
     }
 
     /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated first, so that they
@@ -204,6 +237,7 @@ impl Partition {
         Ok(Standing {
             end,
             is_to_be_cut: doubtful_from.is_some() && !must_wait(&held),
+            is_start_unchecked: self.is_start_unchecked(&held),
             last_epoch: last_epoch.unwrap_or(-1),
             log_start: log.log_start(),
             high_watermark: log.high_watermark(),

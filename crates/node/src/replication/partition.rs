@@ -27,7 +27,7 @@ use ottla_disk::log::{How, Log, LogSettings, Proof, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -44,6 +44,8 @@ pub struct Partition {
     followers_waiting: Waiters,
     /// How often this follower has begun with an empty log since it was last in sync.
     pub(super) copies_begun: AtomicU32,
+    /// The leader epoch in which this follower has last compared the start of its empty log with the leader's.
+    pub(super) start_checked_in: AtomicI32,
 }
 
 /// State under one lock. Appends wait while the leadership or the log changes.
@@ -142,6 +144,7 @@ impl Partition {
             waiters: Waiters::default(),
             followers_waiting: Waiters::default(),
             copies_begun: AtomicU32::new(0),
+            start_checked_in: AtomicI32::new(-1),
         }
     }
 
