@@ -81,25 +81,31 @@ impl Replica {
         }
     }
 
-    /// Fails if this node has lost its disk and was formatted with `--standalone` again. It would serve clients as an
-    /// empty cluster, and with a high enough epoch it would depose the real leader.
+    /// Fails if this node has lost its disk and was formatted with `--standalone` again, or was restored from a copy
+    /// that is older than the other voters. It would serve clients as a second cluster, and with a high enough epoch it
+    /// would depose the real leader.
     pub(super) fn check_same_quorum(&self, request: &Request) -> Result<(), Fatal> {
-        let (cluster_id, voter_id, named) = match request {
+        let (cluster_id, voter_id, named, leads_in) = match request {
             Request::BeginQuorumEpoch(begin) => {
                 let named = only_partition!(begin).map(|claim| (claim.leader_id, claim.voter_directory_id));
-                (&begin.cluster_id, begin.voter_id, named)
+                let epoch = only_partition!(begin).map(|claim| claim.leader_epoch);
+                (&begin.cluster_id, begin.voter_id, named, epoch)
             }
             Request::Vote(vote) => {
                 let named = only_partition!(vote).map(|claim| (claim.replica_id, claim.voter_directory_id));
-                (&vote.cluster_id, vote.voter_id, named)
+                (&vote.cluster_id, vote.voter_id, named, None)
             }
             _ => return Ok(()),
         };
         // No message must be able to end a node that is meant to be alone.
         let expects_others = self.settings.auto_join || self.settings.servers.len() > 1;
         let is_to_this_node = voter_id == self.id() && cluster_id.as_ref() == Some(&self.settings.asker.cluster_id);
+        // If this node really were the only voter, no other one could have been elected since.
+        let has_rival =
+            matches!(self.role, Role::Leader(_)) && leads_in.is_some_and(|epoch| epoch >= self.election.epoch);
+        let is_mistaken = |directory| has_rival || self.check_addressee((voter_id, directory)).is_err();
         match named.filter(|_| expects_others && is_to_this_node && self.is_only_voter()) {
-            Some((other, directory)) if other != self.id() && self.check_addressee((voter_id, directory)).is_err() => {
+            Some((other, directory)) if other != self.id() && is_mistaken(directory) => {
                 Err(Fatal::SecondCluster { other })
             }
             _ => Ok(()),

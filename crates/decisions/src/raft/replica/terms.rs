@@ -251,7 +251,7 @@ pub enum Fatal {
     Truncation { to: Offset, committed: Offset },
     /// The leader offers a snapshot that ends below the committed offset.
     Snapshot { end: Offset, committed: Offset },
-    /// This node is the only voter in its own log, but another controller knows it as a voter with an earlier disk.
+    /// This node is the only voter in its own log, but another controller knows it as one of several voters.
     SecondCluster { other: NodeId },
 }
 
@@ -277,7 +277,7 @@ impl fmt::Display for Fatal {
             Fatal::SecondCluster { other } => {
                 return write!(
                     f,
-                    "this node was formatted as the only controller, but controller {other} has a cluster with the same id"
+                    "this node is the only controller in its own log, but controller {other} has a cluster with the same id"
                 );
             }
         };

@@ -21,17 +21,18 @@ fn the_only_voter_leads_at_once_in_the_next_epoch() {
 }
 
 #[test]
-fn the_only_voter_ends_if_another_leader_knows_it_with_an_earlier_disk() {
+fn the_only_voter_ends_if_another_leader_knows_it_with_another_disk_or_has_a_later_epoch() {
     let earlier = Uuid([99; 16]);
-    for (directory, auto_join, is_fatal) in [
-        (earlier, true, true),
-        (Uuid::ZERO, true, false),
-        (earlier, false, false),
+    for (directory, epoch, auto_join, is_fatal) in [
+        (earlier, 0, true, true),
+        (Uuid::ZERO, 0, true, false),
+        (Uuid::ZERO, 7, true, true),
+        (earlier, 7, false, false),
     ] {
         let mut settings = settings(0, &[0]);
         settings.auto_join = auto_join;
         let mut node = Node::start(settings, disk_with(&[]));
-        let mut request = begin(1, 7);
+        let mut request = begin(1, epoch);
         if let Request::BeginQuorumEpoch(begin) = &mut request {
             begin.topics[0].partitions[0].voter_directory_id = directory;
         }
