@@ -138,7 +138,7 @@ impl Log {
             header,
             body: &accepted.body,
         };
-        let ends_hold = matches!(how.proof, Proof::Unchanged(_));
+        let ends_hold = matches!(how.proof, Proof::Unchanged(_) | Proof::SentFromOutside);
         if header.is_transactional() && !ends_hold && self.holds_transaction_of(&writer.producers, header.producer_id) {
             // Producers and coordinators both retry this error.
             let message = "It is not known yet whether the producer's last transaction is still open";

@@ -31,6 +31,9 @@ pub enum Proof {
     /// For the marker of a hanging transaction: the last offset that its producer has written. It must not have
     /// changed.
     Unchanged(Offset),
+    /// For a marker that another broker or an administrator has sent. It also ends a transaction that is held, because
+    /// only a coordinator on this broker could have written a lost marker again.
+    SentFromOutside,
 }
 
 /// A producer that wants to begin a transaction in this partition.
@@ -89,7 +92,7 @@ impl Verifications {
 
     pub fn is_proven(&self, producer: ProducerId, proof: Proof) -> bool {
         match proof {
-            Proof::Missing | Proof::Unchanged(_) => false,
+            Proof::Missing | Proof::Unchanged(_) | Proof::SentFromOutside => false,
             Proof::Waived => true,
             Proof::Guard(shown) => self.of(producer).is_some_and(|known| known.guard == shown),
         }

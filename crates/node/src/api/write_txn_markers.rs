@@ -5,6 +5,7 @@
 //! `coordinator/markers.rs` is the sending side.
 
 use crate::coordinator::marker_writer::denied;
+use crate::replication::transactions::Proof;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -22,7 +23,7 @@ pub async fn handle(
         cx.would_allow(Operation::Alter, Resource::Cluster) || cx.allows(Operation::ClusterAction, Resource::Cluster);
     if is_allowed {
         cx.peer.exempt();
-        coordinators.markers.write(request).await
+        coordinators.markers.write(request, Proof::SentFromOutside).await
     } else {
         denied(&request)
     }

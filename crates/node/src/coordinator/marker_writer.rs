@@ -27,11 +27,11 @@ pub struct MarkerWriter {
 
 impl MarkerWriter {
     /// Writes all markers first, then waits until all in-sync replicas have them.
-    pub async fn write(&self, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    pub async fn write(&self, request: WriteTxnMarkersRequest, proof: Proof) -> WriteTxnMarkersResponse {
         let image = self.host.published.image();
         let patience = milliseconds((self.host.config)().request_timeout_ms());
         let markers = request.markers.into_iter();
-        let written: Vec<_> = markers.map(|marker| self.append_all(&image, marker)).collect();
+        let written: Vec<_> = markers.map(|marker| self.append_all(&image, marker, proof)).collect();
         let deadline = Instant::now() + patience;
         let mut ended = Ended::new();
         for (producer_id, topics) in written {
@@ -50,14 +50,14 @@ impl MarkerWriter {
 
     /// Writes a marker into its partitions, in the order of the request. A partition that is named several times gets
     /// only one marker.
-    fn append_all(&self, image: &Image, marker: WritableTxnMarker) -> (ProducerId, OfMarker) {
+    fn append_all(&self, image: &Image, marker: WritableTxnMarker, proof: Proof) -> (ProducerId, OfMarker) {
         let ending = Ending {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
             coordinator_epoch: marker.coordinator_epoch,
             commit: marker.transaction_result,
             transaction_version: marker.transaction_version.into(),
-            proof: Proof::Missing,
+            proof,
         };
         let mut seen = HashSet::new();
         let topics = marker.topics.into_iter().map(|topic| {

@@ -8,6 +8,7 @@
 use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::observer::Published;
+use crate::replication::transactions::Proof;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::{Instant, Tasks};
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
@@ -183,7 +184,7 @@ impl Markers {
     async fn ask(self: Arc<Self>, broker: NodeId, parcels: Vec<Parcel>, connection: Option<RemoteBroker>) -> Done {
         let request = delivery::request(&parcels);
         if broker == self.node_id {
-            let answer = self.here.write(request).await;
+            let answer = self.here.write(request, Proof::Missing).await;
             return Done::Asked(broker, parcels, Ok(answer), None);
         }
         let client_id = || format!("broker-{}-txn-marker-sender", self.node_id);

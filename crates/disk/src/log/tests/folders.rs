@@ -1049,4 +1049,11 @@ fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
     assert!(write(8, 0, 0) && end(8));
     log.hold_transactions(false);
     assert!(end(7));
+    assert!(write(9, 0, 0));
+    log.hold_transactions(true);
+    let from_outside = How {
+        proof: crate::log::Proof::SentFromOutside,
+        ..How::coordinator(0)
+    };
+    assert!(!end(9) && log.append(&marker(9, 2, false), &from_outside, NOW).is_ok());
 }
