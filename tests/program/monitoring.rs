@@ -408,6 +408,7 @@ fn foreign_web_pages_cannot_read_data_by_dns_rebinding() {
     let folder = TestFolder::make();
     let http = free_port();
     let start = Start::on(folder.path()).set("advertised.listeners", "PLAINTEXT://kafka.example:9092");
+    let start = start.set("ottla.http.client.listener.name", "PLAINTEXT");
     let broker = start.argument("--http").argument(&format!("{own}:{http}")).start();
     let status = |host: &str, path: &str| {
         let mut stream = TcpStream::connect((own, http)).unwrap();
