@@ -34,6 +34,8 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "share",
+            "sharing",
             "auth",
             "controller",
             "coordinator",
@@ -52,6 +54,9 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "handling",
         &[
+            "group",
+            "share",
+            "sharing",
             "auth",
             "controller",
             "metadata",
@@ -70,6 +75,7 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "services",
         &[
+            "sharing",
             "auth",
             "controller",
             "coordinator",
@@ -89,6 +95,7 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "coordinator",
         &[
+            "share",
             "group",
             "transaction",
             "metadata",
@@ -104,9 +111,22 @@ const DOORS: &[(&str, &[&str])] = &[
     ("replication", &["log", "metadata"]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
-    ("group", &["metadata", "turn"]),
+    ("group", &["share", "metadata", "turn"]),
     ("transaction", &["metadata", "turn"]),
     ("turn", &["metadata"]),
+    ("share", &["metadata"]),
+    (
+        "sharing",
+        &[
+            "coordinator",
+            "group",
+            "log",
+            "metadata",
+            "peers",
+            "replication",
+            "share",
+        ],
+    ),
     ("auth", &["metadata"]),
     ("quota", &["metadata"]),
     ("metadata", &["protocol"]),

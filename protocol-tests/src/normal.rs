@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// APIs that Apache Kafka serves and the broker does not yet.
+/// APIs of streams groups, which the broker does not serve yet, and of share groups, which it leaves switched off.
 const KEYS_TO_COME: &[i64] = &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93];
 const FEATURES_TO_COME: &[&str] = &["share.version", "streams.version"];
 /// API keys with the version that Kafka 4.4 has added.

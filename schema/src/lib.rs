@@ -53,6 +53,7 @@ pub mod declarations {
     pub const CONTROL: &str = include_str!("../messages/control.txt");
     pub const METADATA: &str = include_str!("../messages/metadata.txt");
     pub const OFFSETS: &str = include_str!("../messages/offsets.txt");
+    pub const SHARE_STATE: &str = include_str!("../messages/share_state.txt");
     pub const TRANSACTIONS: &str = include_str!("../messages/txn.txt");
 }
 

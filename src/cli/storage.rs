@@ -113,12 +113,12 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
     format::format_folders(&plan, world, &mut |line| say(line))
 }
 
-/// Reads the release and the feature levels with which a new cluster begins. Unlike in Kafka's tool, the features that
-/// this program does not support are off by default.
+/// Reads the release and the feature levels with which a new cluster begins. Unlike in Kafka's tool, some features are
+/// off by default.
 fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, FormatError> {
     let unstable = config.unstable_feature_versions();
     let release = arguments.text("--release-version");
-    let off = plan::NOT_SERVED.map(|name| Ok((name.to_owned(), 0)));
+    let off = plan::OFF_BY_DEFAULT.map(|name| Ok((name.to_owned(), 0)));
     let given = arguments.texts("--feature").into_iter();
     let given = given.map(|text| feature_levels::name_and_level(text).map_err(FormatError));
     Ok(Wishes {

@@ -36,7 +36,7 @@ pub fn read(topic: Topic, key: &[u8], value: Option<&[u8]>) -> Result<Internal, 
     let declarations: &[&'static str] = match topic {
         Topic::Offsets => &[declarations::OFFSETS, include_str!("records/groups.txt")],
         Topic::Transactions => &[declarations::TRANSACTIONS],
-        Topic::ShareState => &[include_str!("records/share_state.txt")],
+        Topic::ShareState => &[declarations::SHARE_STATE],
     };
     let (kind, key) = versioned(key).ok_or("Could not read version from key's buffer.")?;
     let find = |what: &str| {

@@ -35,6 +35,7 @@ mod records;
 mod remote_log;
 mod replication;
 mod rpk;
+mod share_groups;
 mod start_up;
 mod throttling;
 mod tls;

@@ -79,6 +79,33 @@ impl DateTime {
     }
 }
 
+/// Reads an ISO 8601 duration like `P1DT2H3M4.5S`, as Java's `Duration.parse` does. Returns milliseconds.
+pub fn duration(text: &str) -> Option<i64> {
+    // The groups are: 1 the sign, 2 days, 3 everything from the `T`, 4 hours, 5 minutes, 6 seconds, 7 their fraction.
+    let parts = r"^(?i)([-+]?)P(?:([-+]?\d+)D)?(T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$";
+    let parts = regex::Regex::new(parts).ok()?.captures(text)?;
+    let has = |group: usize| parts.get(group).is_some();
+    // There must be at least one number, and another one after a `T`.
+    if !(has(2) || has(3)) || has(3) && !(has(4) || has(5) || has(6)) {
+        return None;
+    }
+    let number = |group: usize, unit: i64| match parts.get(group) {
+        None => Some(0),
+        Some(digits) => digits.as_str().parse::<i64>().ok()?.checked_mul(unit),
+    };
+    let fraction = parts.get(7).map_or("", |digits| digits.as_str());
+    // Pad or cut the fraction to three digits, which are the milliseconds. It has the sign of the seconds.
+    let fraction: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
+    let negative = parts.get(6).is_some_and(|seconds| seconds.as_str().starts_with('-'));
+    let sum = number(2, 86_400_000)?
+        .checked_add(number(4, 3_600_000)?)?
+        .checked_add(number(5, 60_000)?)?
+        .checked_add(number(6, 1000)?)?
+        .checked_add(if negative { -fraction } else { fraction })?;
+    let minus = parts.get(1).is_some_and(|sign| sign.as_str() == "-");
+    if minus { sum.checked_neg() } else { Some(sum) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -99,6 +126,22 @@ mod tests {
                 exists,
                 "{year}"
             );
+        }
+    }
+
+    #[test]
+    fn durations_are_read_as_java_reads_them() {
+        for (text, expected) in [
+            ("P1D", Some(86_400_000)),
+            ("PT1H30M", Some(5_400_000)),
+            ("p1dt2.5s", Some(86_402_500)),
+            ("-PT1S", Some(-1000)),
+            ("PT-0.5S", Some(-500)),
+            ("P", None),
+            ("PT", None),
+            ("1D", None),
+        ] {
+            assert_eq!(duration(text), expected, "{text}");
         }
     }
 }

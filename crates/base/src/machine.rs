@@ -6,13 +6,14 @@
 //! change with a command. If a batch cannot be appended, the machine is discarded and loaded again. No reply that
 //! depends on the batch has been sent by then.
 //!
-//! The group coordinator and the transaction coordinator implement `Machine`. The room `coordinator` runs them: it
+//! The group, transaction and share coordinators implement `Machine`. The room `coordinator` runs them: it
 //! appends the records, sends the replies once the records are committed, and keeps the timers.
 
 use crate::clock::Uptime;
 use crate::types::ProducerId;
 use bytes::Bytes;
-use ottla_schema::wire::DecodeError;
+use ottla_schema::Message;
+use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::writer::{TooLong, Writer};
 
 /// Identifies a command, so that its reply can be sent later.
@@ -82,6 +83,67 @@ pub trait Written: Sized {
 
     /// Returns `None` for a record type that this release does not know.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self>, DecodeError>;
+}
+
+/// Generates the enum `Record` and its codec. Each line of its argument has a variant, the types of its key and value,
+/// and a function that chooses the version in which a value is written.
+#[macro_export]
+macro_rules! machine_records {
+    ($($name:ident($key:ident, $value:ident) $version:expr;)*) => {
+        // One record of the topic: its key, and its value or `None` for a tombstone.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Record {
+            $($name($key, Option<$value>),)*
+        }
+
+        impl $crate::machine::Written for Record {
+            fn decode(
+                key: bytes::Bytes,
+                value: Option<bytes::Bytes>,
+            ) -> Result<Option<Record>, ottla_schema::wire::DecodeError> {
+                let mut key = ottla_schema::wire::Reader::new(key);
+                match key.i16()? {
+                    $(<$key as ottla_schema::Message>::KEY => {
+                        use ottla_schema::Message as _;
+                        let key = $key::decode(&mut key, 0)?;
+                        let value = value.map($crate::machine::versioned::<$value>).transpose()?;
+                        Ok(Some(Record::$name(key, value)))
+                    })*
+                    _ => Ok(None),
+                }
+            }
+
+            fn write(&self, writer: &mut ottla_schema::writer::Writer) -> (usize, bool) {
+                match self {
+                    $(Record::$name(key, value) => {
+                        use ottla_schema::Message as _;
+                        writer.i16($key::KEY);
+                        key.encode(writer, 0);
+                        let key_end = writer.len();
+                        if let Some(value) = value {
+                            let version: fn(&$value) -> i16 = $version;
+                            let version = version(value);
+                            writer.i16(version);
+                            value.encode(writer, version);
+                        }
+                        (key_end, value.is_some())
+                    })*
+                }
+            }
+        }
+    };
+}
+
+pub use machine_records as records;
+
+/// Decodes a value, which begins with its version in two bytes. An unknown version is an error.
+pub fn versioned<V: Message>(bytes: Bytes) -> Result<V, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.i16()?;
+    if !(V::FIRST_VERSION..=V::LAST_VERSION).contains(&version) {
+        return Err(DecodeError::BadTag);
+    }
+    V::decode(&mut reader, version)
 }
 
 /// A background task: expensive work that needs no access to the machine. Its result is handled as another command.

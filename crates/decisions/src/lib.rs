@@ -6,6 +6,7 @@
 //! - `metadata`: the cluster as an immutable image, and the records that change it. Begin here; most others read it.
 //! - `controller`: turns admin requests and broker heartbeats into metadata records.
 //! - `group`: the group coordinator, with both rebalance protocols and the committed offsets.
+//! - `share`: the delivery of records to share groups, and the coordinator that stores it.
 //! - `transaction`: the transaction coordinator.
 //! - `raft`: the formats of the metadata log, and the protocol by which nodes agree on that log.
 //! - `auth`: SASL logins and ACLs.
@@ -19,5 +20,6 @@ pub mod group;
 pub mod metadata;
 pub mod quota;
 pub mod raft;
+pub mod share;
 pub mod transaction;
 mod turn;

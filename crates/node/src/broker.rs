@@ -33,6 +33,7 @@ use crate::broker::startup_lines::StartupLines;
 use crate::chores::lifecycle::{Lifecycle, NotRegistered, Timing};
 use crate::chores::placing;
 use crate::coordinator::groups::GroupCoordinators;
+use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
 use crate::logging::Logging;
@@ -171,6 +172,7 @@ struct Broker {
     cut_off: Arc<Notify>,
     groups: Arc<GroupCoordinators>,
     transactions: Arc<TransactionCoordinators>,
+    shares: Arc<ShareCoordinators>,
 }
 
 impl Node {
@@ -336,6 +338,7 @@ impl Broker {
             cut_off,
             groups: services.coordinators.groups.clone(),
             transactions: services.coordinators.transactions.clone(),
+            shares: services.coordinators.shares.clone(),
         })
     }
 
@@ -355,6 +358,7 @@ impl Broker {
         // The coordinators write to logs, so they stop before the logs are closed.
         self.groups.stop();
         self.transactions.stop();
+        self.shares.stop();
         epoch
     }
 }

@@ -6,7 +6,7 @@
 //! - `net` reads its frame, and `session` knows who sent it and what that client may do.
 //! - `api` has its handler, which works with `services` and with the shared steps in `handling`.
 //! - `replication` appends and reads records, `coordinator` runs groups and transactions, and `quorum` runs or follows
-//!   the controller.
+//!   the controller. `sharing` delivers records to share groups.
 //!
 //! In the background, `fetcher` copies partitions from their leaders, and `chores` sends heartbeats and applies
 //! retention and compaction. `monitoring` serves metrics, and `format` prepares log dirs.
@@ -40,3 +40,5 @@ pub mod replication;
 pub mod services;
 #[cfg(not(feature = "schedules"))]
 mod session;
+#[cfg(not(feature = "schedules"))]
+mod sharing;

@@ -209,7 +209,8 @@ async fn target(
         return at_time(client, options, &all(date)).await;
     }
     if let Some(duration) = options.text("by-duration")? {
-        let duration = time::duration(duration).ok_or_else(|| failed("Text cannot be parsed to a Duration"))?;
+        let duration =
+            ottla_base::calendar::duration(duration).ok_or_else(|| failed("Text cannot be parsed to a Duration"))?;
         return at_time(client, options, &all(system::date().saturating_sub(duration))).await;
     }
     if let Some(file) = options.text("from-file")? {

@@ -67,6 +67,12 @@ impl Features {
                 lowest: 0,
                 highest: 1,
             },
+            // Level 2 is the dead-letter queue of Kafka 4.4.
+            Feature {
+                name: names::SHARE_VERSION,
+                lowest: 0,
+                highest: 1,
+            },
             Feature {
                 name: names::TRANSACTION_VERSION,
                 lowest: 0,
@@ -108,9 +114,15 @@ impl Features {
         })
     }
 
-    /// The finalized features that are switched on and that this node does not have at all, sorted by name.
+    /// The finalized features that are switched on and that this node does not have, or not at that level, sorted by name.
     fn missing<'a>(&self, finalized: impl Iterator<Item = (&'a str, i16)>) -> impl Iterator<Item = (&'a str, i16)> {
-        let known = |(name, level): &(&str, i16)| *level <= 0 || self.0.iter().any(|known| known.name == *name);
+        let known = |(name, level): &(&str, i16)| {
+            *level <= 0
+                || self
+                    .0
+                    .iter()
+                    .any(|known| known.name == *name && *level <= known.highest)
+        };
         let mut missing: Vec<_> = finalized.filter(|feature| !known(feature)).collect();
         missing.sort_unstable();
         missing.into_iter()
@@ -126,10 +138,10 @@ mod tests {
         let features = Features::new(&BrokerConfig::from_properties(&Default::default()).expect("defaults"));
         for (finalized, named) in [
             (vec![("metadata.version", 30), ("kraft.version", 1)], None),
-            (vec![("share.version", 0)], None),
+            (vec![("share.version", 1), ("streams.version", 0)], None),
             (
-                vec![("streams.version", 1), ("metadata.version", 30), ("share.version", 1)],
-                Some("share.version=1, streams.version=1"),
+                vec![("streams.version", 1), ("metadata.version", 30), ("share.version", 2)],
+                Some("share.version=2, streams.version=1"),
             ),
         ] {
             let command = features.how_to_join(finalized.iter().copied(), "c:9093");

@@ -157,8 +157,8 @@ impl Controller {
         Ok(())
     }
 
-    /// A broker must support the finalized feature levels. Features that this controller does not support are not
-    /// checked: the log may come from another controller, and a broker of this version does not support them either.
+    /// A broker must support the finalized feature levels. Features and levels that this controller does not support are
+    /// not checked: the log may come from another controller, and a broker of this version does not support them either.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<Vec<BrokerFeature>, Refusal> {
         let finalized = |name: &str| match name {
             feature::KRAFT_VERSION => self.settings().quorum.kraft_version,
@@ -166,7 +166,12 @@ impl Controller {
         };
         let check = |name: &str, (min, max): (i16, i16)| {
             let level = finalized(name);
-            if min <= level && level <= max {
+            let own = self
+                .settings()
+                .features
+                .get(name)
+                .filter(|_| name != feature::METADATA_VERSION);
+            if (min..=max).contains(&level) || own.is_some_and(|own| level > own.max && max == own.max) {
                 return Ok(());
             }
             let message = format!(

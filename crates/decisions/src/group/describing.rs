@@ -21,7 +21,7 @@ impl Groups {
     pub(in crate::group) fn describe(&self, client: &Client, id: CompactString) -> DescribedGroup {
         let group = match self.groups.get(&id) {
             Some(Group::Classic(group)) => group,
-            Some(Group::Consumer(_)) => return dead(client, id, "is not a classic group."),
+            Some(Group::Consumer(_) | Group::Share(_)) => return dead(client, id, "is not a classic group."),
             None => return dead(client, id, "not found."),
         };
         let protocol = group.protocol().filter(|_| group.state() == ClassicGroupState::Stable);
@@ -48,6 +48,7 @@ impl Groups {
                     group_type: CLASSIC.into(),
                 },
                 Group::Consumer(group) => group.list(),
+                Group::Share(group) => group.list(),
             };
             (fits(states, &row.group_state) && fits(types, &row.group_type)).then_some(row)
         });
@@ -61,6 +62,8 @@ impl Groups {
         let error = match self.groups.get(&id) {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if !group.is_empty() => ErrorCode::NonEmptyGroup,
+            // A member has come and gone since the states were deleted.
+            Some(Group::Share(group)) if group.has_states() => ErrorCode::NonEmptyGroup,
             Some(group) => {
                 // The offsets come first, so that the log never has offsets of a group that is already deleted.
                 let mut records = self.offsets.tombstones(&id);

@@ -8,6 +8,7 @@ use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer_dispatch::set_timers;
 use crate::group::offsets::{Deletion, Offsets};
 use crate::group::records::Record;
+use crate::group::share::ShareGroup;
 use crate::group::size::LONGEST_TEXT;
 use crate::group::turn::Turn;
 use crate::group::{Client, Command, Reply, consumer};
@@ -29,6 +30,8 @@ pub enum Group {
     Classic(Box<ClassicGroup>),
     /// A consumer group of KIP-848.
     Consumer(Box<ConsumerGroup>),
+    /// A share group of KIP-932. It has no offsets here.
+    Share(Box<ShareGroup>),
 }
 
 impl Group {
@@ -37,6 +40,7 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_empty(),
             Group::Consumer(group) => group.is_empty(),
+            Group::Share(group) => group.is_empty(),
         }
     }
 }
@@ -52,14 +56,16 @@ pub enum Timer {
     Sync(CompactString),
     /// A timer of a consumer group.
     Consumer(CompactString, consumer::Timer),
+    /// Session timeout of a member of a share group.
+    ShareSession(CompactString, CompactString),
     /// Looks for expired offsets, starting with this group.
     Expiry(CompactString),
     /// Continues to remove offsets of deleted topics, starting with this group.
     TopicsDeleted(Deletion, CompactString),
 }
 
-/// The state machine of the group coordinator, for one partition of `__consumer_offsets`. A group id belongs to a
-/// classic group or to a consumer group, never to both.
+/// The state machine of the group coordinator, for one partition of `__consumer_offsets`. A group id belongs to
+/// only one type of group.
 #[derive(Default)]
 pub struct Groups {
     pub(in crate::group) groups: BTreeMap<CompactString, Group>,
@@ -77,14 +83,14 @@ impl Groups {
     pub(in crate::group) fn classic(&self, id: &str) -> Option<&ClassicGroup> {
         match self.groups.get(id) {
             Some(Group::Classic(group)) => Some(group),
-            Some(Group::Consumer(_)) | None => None,
+            Some(Group::Consumer(_) | Group::Share(_)) | None => None,
         }
     }
 
     pub(in crate::group) fn classic_mut(&mut self, id: &str) -> Option<&mut ClassicGroup> {
         match self.groups.get_mut(id) {
             Some(Group::Classic(group)) => Some(group),
-            Some(Group::Consumer(_)) | None => None,
+            Some(Group::Consumer(_) | Group::Share(_)) | None => None,
         }
     }
 
@@ -102,6 +108,9 @@ impl Groups {
         }
         if !sessions.contains(&session) {
             return turn.reply(ticket, refuse(ErrorCode::InvalidSessionTimeout));
+        }
+        if let Some(Group::Share(_)) = self.groups.get(&request.group_id) {
+            return turn.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
         }
         if let Some(response) = self.join_consumer_group(turn, client, &request, fresh) {
             return turn.reply(ticket, Reply::Join(response));
@@ -169,7 +178,7 @@ impl Groups {
         match self.groups.get_mut(&request.group_id) {
             Some(Group::Classic(group)) => group.heartbeat(turn, request),
             Some(Group::Consumer(_)) => self.heartbeat_of_consumer_group(turn, request),
-            None => Err(ErrorCode::UnknownMemberId),
+            Some(Group::Share(_)) | None => Err(ErrorCode::UnknownMemberId),
         }
     }
 
@@ -238,6 +247,13 @@ impl Machine for Groups {
             Command::Delete(group) => Some(Reply::Delete(self.delete(turn, group))),
             Command::List(states, types) => Some(Reply::List(self.list(&states, &types))),
             Command::DescribeConsumer(group) => Some(Reply::DescribeConsumer(self.describe_consumer(turn, group))),
+            Command::ShareHeartbeat(client, request) => {
+                Some(Reply::ShareHeartbeat(self.share_heartbeat(turn, &client, &request)))
+            }
+            Command::DescribeShare(group) => Some(Reply::DescribeShare(self.describe_share(turn, &group))),
+            Command::SharePartitions(group, change) => Some(Reply::SharePartitions(
+                self.change_share_partitions(turn, &group, change),
+            )),
             Command::Matched(group, matching) => {
                 self.matched(turn, group, matching);
                 None
@@ -290,6 +306,7 @@ impl Machine for Groups {
                 }
             }
             Timer::Consumer(group, timer) => self.consumer_timer(turn, group, timer),
+            Timer::ShareSession(group, member) => self.share_session_ended(turn, group, member),
             Timer::Expiry(from) => self.expire_offsets(turn, from),
             Timer::TopicsDeleted(deletion, from) => self.topics_deleted(turn, deletion, from),
         }
@@ -323,6 +340,12 @@ impl Machine for Groups {
             | Record::ConsumerTargetMember(..)
             | Record::ConsumerCurrent(..)
             | Record::ConsumerRegex(..) => self.apply_to_consumer_group(record),
+            Record::ShareGroup(..)
+            | Record::ShareMember(..)
+            | Record::ShareTarget(..)
+            | Record::ShareTargetMember(..)
+            | Record::ShareCurrent(..)
+            | Record::SharePartitions(..) => self.apply_to_share_group(record),
         }
     }
 
@@ -352,6 +375,7 @@ impl Machine for Groups {
         for (id, group) in &mut self.groups {
             match group {
                 Group::Classic(group) => group.resume(turn),
+                Group::Share(group) => group.resume(turn),
                 Group::Consumer(group) => {
                     let timers = group.loaded(turn.world);
                     set_timers(turn, id, timers.into_iter());

@@ -5,6 +5,7 @@
 //! Begin with `groups.rs`, which passes each `Command` on. `classic/` has the protocol of JoinGroup and SyncGroup, in
 //! which a member computes the assignment. `consumer/` has the protocol of KIP-848, in which the coordinator does.
 //! `migration.rs` converts groups between the two, and `offsets/` keeps the committed offsets of both.
+//! `share/` has the members of share groups.
 
 mod classic;
 pub mod consumer;
@@ -16,6 +17,7 @@ pub mod hash;
 mod migration;
 mod offsets;
 pub(crate) mod records;
+mod share;
 mod size;
 mod sorted;
 #[cfg(test)]
@@ -26,6 +28,7 @@ mod turn;
 
 use crate::group::consumer::matching::Matching;
 use crate::group::consumer::target::Targets;
+use crate::share::ShareError;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -45,6 +48,8 @@ use ottla_schema::offset_delete_request::OffsetDeleteRequest;
 use ottla_schema::offset_delete_response::OffsetDeleteResponse;
 use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_schema::offset_fetch_response::OffsetFetchResponseGroup;
+use ottla_schema::share_group_describe_response::DescribedGroup as DescribedShareGroup;
+use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_schema::sync_group_request::SyncGroupRequest;
 use ottla_schema::sync_group_response::SyncGroupResponse;
 use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
@@ -55,6 +60,7 @@ use std::sync::Arc;
 pub use consumer::fault;
 pub use groups::{Groups, Timer};
 pub use offsets::{answer_to_commit, answer_to_transactional_commit};
+pub use share::{PartitionSet, PartitionsChange, ShareHeartbeat, SharePartitions};
 
 /// The client that sent a request, and the version of the request.
 #[derive(Clone, Debug)]
@@ -141,7 +147,12 @@ pub enum Command {
     Describe(Client, CompactString),
     /// ConsumerGroupDescribe for one group id.
     DescribeConsumer(CompactString),
-    /// DeleteGroups for one group id.
+    ShareHeartbeat(Client, ShareGroupHeartbeatRequest),
+    /// ShareGroupDescribe for one group id.
+    DescribeShare(CompactString),
+    /// A step in creating, resetting or deleting the states of a share group's partitions.
+    SharePartitions(CompactString, PartitionsChange),
+    /// DeleteGroups for one group id. The states of a share group must be deleted first.
     Delete(CompactString),
     /// Lists the groups of this coordinator with these states and types.
     List(Filter, Filter),
@@ -163,6 +174,9 @@ pub enum Reply {
     DeleteOffsets(OffsetDeleteResponse),
     Describe(DescribedGroup),
     DescribeConsumer(DescribedConsumerGroup),
+    ShareHeartbeat(Result<ShareHeartbeat, ShareError>),
+    DescribeShare(Result<DescribedShareGroup, ShareError>),
+    SharePartitions(Result<SharePartitions, ShareError>),
     Delete(DeletableGroupResult),
     List(Vec<ListedGroup>),
     /// The reply to `Command::TopicsDeleted`.

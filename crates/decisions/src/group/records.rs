@@ -3,9 +3,7 @@
 //! A record without a value is a tombstone for the earlier record with the same key. Unknown types, from later
 //! releases, are ignored.
 
-use bytes::Bytes;
-use ottla_base::machine::Written;
-use ottla_schema::Message;
+use ottla_base::machine::records;
 use ottla_schema::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
 use ottla_schema::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
 use ottla_schema::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
@@ -24,51 +22,18 @@ use ottla_schema::group_metadata_key::GroupMetadataKey;
 use ottla_schema::group_metadata_value::GroupMetadataValue;
 use ottla_schema::offset_commit_key::OffsetCommitKey;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
-use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::writer::Writer;
-
-// Generates the enum `Record` and its codec. Each line of the list below has a variant, the types of its key and value,
-// and a function that chooses the version in which a value is written.
-macro_rules! records {
-    ($($name:ident($key:ident, $value:ident) $version:expr;)*) => {
-        // One record of `__consumer_offsets`: its key, and its value or `None` for a tombstone.
-        #[derive(Clone, Debug, PartialEq)]
-        pub enum Record {
-            $($name($key, Option<$value>),)*
-        }
-
-        impl Written for Record {
-            fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
-                let mut key = Reader::new(key);
-                match key.i16()? {
-                    $($key::KEY => {
-                        let key = $key::decode(&mut key, 0)?;
-                        let value = value.map(versioned::<$value>).transpose()?;
-                        Ok(Some(Record::$name(key, value)))
-                    })*
-                    _ => Ok(None),
-                }
-            }
-
-            fn write(&self, writer: &mut Writer) -> (usize, bool) {
-                match self {
-                    $(Record::$name(key, value) => {
-                        writer.i16($key::KEY);
-                        key.encode(writer, 0);
-                        let key_end = writer.len();
-                        if let Some(value) = value {
-                            let version: fn(&$value) -> i16 = $version;
-                            let version = version(value);
-                            writer.i16(version);
-                            value.encode(writer, version);
-                        }
-                        (key_end, value.is_some())
-                    })*
-                }
-            }
-        }
-    };
-}
+use ottla_schema::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey;
+use ottla_schema::share_group_current_member_assignment_value::ShareGroupCurrentMemberAssignmentValue;
+use ottla_schema::share_group_member_metadata_key::ShareGroupMemberMetadataKey;
+use ottla_schema::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use ottla_schema::share_group_metadata_key::ShareGroupMetadataKey;
+use ottla_schema::share_group_metadata_value::ShareGroupMetadataValue;
+use ottla_schema::share_group_state_partition_metadata_key::ShareGroupStatePartitionMetadataKey;
+use ottla_schema::share_group_state_partition_metadata_value::ShareGroupStatePartitionMetadataValue;
+use ottla_schema::share_group_target_assignment_member_key::ShareGroupTargetAssignmentMemberKey;
+use ottla_schema::share_group_target_assignment_member_value::ShareGroupTargetAssignmentMemberValue;
+use ottla_schema::share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey;
+use ottla_schema::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
 
 records! {
     Offset(OffsetCommitKey, OffsetCommitValue) offset_version;
@@ -80,6 +45,12 @@ records! {
     ConsumerTargetMember(ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue) |_| 0;
     ConsumerCurrent(ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue) |_| 0;
     ConsumerRegex(ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue) |_| 0;
+    ShareGroup(ShareGroupMetadataKey, ShareGroupMetadataValue) |_| 0;
+    ShareMember(ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue) |_| 0;
+    ShareTarget(ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue) |_| 0;
+    ShareTargetMember(ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue) |_| 0;
+    ShareCurrent(ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue) |_| 0;
+    SharePartitions(ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue) |_| 0;
 }
 
 /// Only version 1 has a field for the time at which the offset expires.
@@ -87,19 +58,11 @@ fn offset_version(value: &OffsetCommitValue) -> i16 {
     if value.expire_timestamp != -1 { 1 } else { 4 }
 }
 
-/// Decodes a value, which begins with its version in two bytes. An unknown version is an error.
-fn versioned<V: Message>(bytes: Bytes) -> Result<V, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    let version = reader.i16()?;
-    if !(V::FIRST_VERSION..=V::LAST_VERSION).contains(&version) {
-        return Err(DecodeError::BadTag);
-    }
-    V::decode(&mut reader, version)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
+    use ottla_base::machine::Written;
 
     #[test]
     fn offset_records_can_be_read_back_and_unknown_record_types_are_ignored() {

@@ -17,6 +17,8 @@ mod record;
 mod release;
 mod replay;
 mod snapshot;
+#[cfg(test)]
+pub(crate) mod testing;
 mod view;
 mod world;
 

@@ -3,6 +3,7 @@
 use crate::log::replica::{Log, Segments, aborted_between, segment_of};
 use crate::log::tail::TailPosition;
 use crate::storage::positioned::read_at_most;
+use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
 use bytes::Bytes;
@@ -46,10 +47,33 @@ impl LogSlice {
 
     /// The base offset of the segment after the one that was read, if there is one.
     pub fn next_segment(&self) -> Option<Offset> {
+        Some(self.segments_from_source()?.get(1)?.base_offset)
+    }
+
+    /// The position in the file and the header of each complete batch that begins below `end`, but at least of the first.
+    pub fn headers_before(&self, end: Offset) -> Result<Vec<(u64, BatchHeader)>, ReadError> {
+        let (Some(range), Some([segment, ..])) = (&self.range, self.segments_from_source()) else {
+            return Ok(Vec::new());
+        };
+        let (mut headers, limit) = (Vec::new(), range.position + u64::from(range.length));
+        let walked = segment.walk(range.position, limit, SMALL_WINDOW, |position, header| {
+            if headers.is_empty() || header.base_offset < end {
+                headers.push((position, *header));
+            }
+            header.next_offset() < end
+        });
+        match walked {
+            // The last batch may be incomplete.
+            Err(SegmentError::Broken { .. }) if !headers.is_empty() => Ok(headers),
+            walked => walked.map(|()| headers).map_err(ReadError::from),
+        }
+    }
+
+    /// The segment that was read, and those after it.
+    fn segments_from_source(&self) -> Option<&[Arc<Segment>]> {
         let (range, segments) = (self.range.as_ref()?, self.segments.as_ref()?);
         let is_source = |segment: &Arc<Segment>| std::ptr::addr_eq(Arc::as_ptr(segment), Arc::as_ptr(&range.source));
-        let next = segments.get(segments.iter().position(is_source)? + 1)?;
-        Some(next.base_offset)
+        segments.get(segments.iter().rposition(is_source)?..)
     }
 
     /// The bytes themselves, for code inside the broker that needs the records.

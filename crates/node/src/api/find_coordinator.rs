@@ -1,7 +1,7 @@
-//! FindCoordinator (key 10, v0–6): returns the broker that coordinates a group or a transactional id. Creates the
-//! internal topic if it does not exist yet.
+//! FindCoordinator (key 10, v0–6): returns the broker that coordinates a group, a transactional id or a share
+//! partition. Creates the internal topic if it does not exist yet.
 //!
-//! The hash of the name selects a partition of `__consumer_offsets` or `__transaction_state`, and the leader of that
+//! The hash of the name selects a partition of the internal topic, and the leader of that
 //! partition is the coordinator. So any broker can answer from its metadata.
 
 use crate::handling::creatable::image_with;
@@ -10,6 +10,7 @@ use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_decisions::share::{self, ShareKey};
 use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
 use ottla_schema::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 
@@ -126,13 +127,18 @@ async fn find(
         GROUP => groups.topic(),
         TRANSACTION => transactions.topic(),
         SHARE if cx.prefix.version < FIRST_VERSION_WITH_SHARE => return Err(ErrorCode::InvalidRequest),
-        // Share groups are not supported yet.
-        SHARE => return Err(ErrorCode::CoordinatorNotAvailable),
+        SHARE if !cx.allows(Operation::ClusterAction, Resource::Cluster) => {
+            return Err(ErrorCode::ClusterAuthorizationFailed);
+        }
+        SHARE => ShareKey::parse(name)
+            .map(|_| share::TOPIC)
+            .ok_or(ErrorCode::InvalidRequest)?,
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let image = image_with(cx, metadata, controller, topic).await;
     let partition = match kind {
         TRANSACTION => transactions.partition_of(&image, name),
+        SHARE => ShareKey::parse(name).and_then(|key| coordinators.shares.partition_of(&image, &key)),
         _ => groups.partition_of(&image, name),
     };
     let partition = partition.and_then(|index| image.topic(topic)?.partition(index).cloned());

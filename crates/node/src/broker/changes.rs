@@ -9,7 +9,7 @@ use crate::quorum::observer::ImageListener;
 use crate::services::Services;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
 use ottla_base::types::{PartitionId, Uuid};
-use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery};
+use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery, feature};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::warn;
@@ -117,5 +117,9 @@ impl ImageListener for Changed {
         // leads now.
         self.services.coordinators.groups.follow(image, changes);
         self.services.coordinators.transactions.follow(image, changes);
+        self.services.coordinators.shares.follow(image, changes);
+        if image.feature(feature::SHARE_VERSION) < 1 {
+            self.services.coordinators.sharing.close_all_sessions();
+        }
     }
 }

@@ -71,6 +71,8 @@ pub fn start(
     ));
     let hanging = hanging.end(stop.clone());
     chores.spawn(critical_task::watch("the ending of transactions that hang", hanging));
+    let pruning = services.coordinators.shares.clone().prune_regularly(stop.clone());
+    chores.spawn(critical_task::watch("pruning the states of share groups", pruning));
     chores.spawn(memory::run(stop.clone()));
     let cordoned = tell_cordoned(services.clone(), lifecycle.clone(), stop);
     chores.spawn(critical_task::watch(

@@ -4,7 +4,7 @@
 //! records and holds back the replies until these are committed. `shard` has the state of one partition, `replaying`
 //! loads it, and `topic` maps names to partitions.
 //!
-//! Handlers use `groups` and `transactions`. The other files carry transactions across brokers: `enlisting` at their
+//! Handlers use `groups`, `shares` and `transactions`. The other files carry transactions across brokers: `enlisting` at their
 //! beginning, and `markers`, `marker_writer` and `hanging` at their end.
 
 pub(crate) mod enlisting;
@@ -16,6 +16,7 @@ pub(crate) mod producer_ids;
 mod replaying;
 pub mod runtime;
 mod shard;
+pub(crate) mod shares;
 mod topic;
 pub(crate) mod transactional;
 pub(crate) mod transactions;

@@ -32,8 +32,9 @@ pub struct Plan {
     pub ignore_formatted: bool,
 }
 
-/// Features that this program does not support yet. A new cluster starts without them, unless `--feature` sets them.
-pub const NOT_SERVED: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
+/// A new cluster starts without these features, unless `--feature` sets them. Share groups are a preview, and streams
+/// groups are not supported yet.
+pub const OFF_BY_DEFAULT: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
 
 impl Plan {
     /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
@@ -76,7 +77,7 @@ impl Plan {
         let wishes = Wishes {
             unstable: config.unstable_feature_versions(),
             dynamic_quorum: config.voters.is_empty(),
-            levels: NOT_SERVED.iter().map(|name| ((*name).to_owned(), 0)).collect(),
+            levels: OFF_BY_DEFAULT.iter().map(|name| ((*name).to_owned(), 0)).collect(),
             ..Wishes::default()
         };
         let mut plan = Plan::new(config, world.fresh_id().to_string(), &wishes)?;

@@ -9,4 +9,6 @@ pub mod leaders;
 pub mod once;
 pub mod quorum_requests;
 pub mod rows;
+pub mod share_consumers;
+pub mod share_states;
 pub mod transactional_ids;

@@ -1,27 +1,32 @@
-//! The group and transaction coordinators of this broker, as requests use them.
+//! The coordinators of this broker, as requests use them.
 
 use crate::coordinator::Host;
 use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::producer_ids::ProducerIds;
+use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::replication::replicas::Replicas;
 use crate::services::Metadata;
+use crate::sharing::Sharing;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::{ErrorCode, ProducerId};
 use ottla_decisions::group::{Command, Filter, Reply};
+use ottla_decisions::metadata::Image;
 use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_schema::list_groups_response::ListedGroup;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The coordinators on this broker, and what transactions need besides them.
+/// The coordinators on this broker, and what transactions and share groups need besides them.
 pub struct Coordination {
     pub groups: Arc<GroupCoordinators>,
     pub transactions: Arc<TransactionCoordinators>,
+    pub shares: Arc<ShareCoordinators>,
+    pub sharing: Arc<Sharing>,
     /// Asks transaction coordinators, here or on other brokers, whether a partition belongs to a transaction (KIP-890).
     pub enlisting: Enlisting,
     /// Writes transaction markers to the partitions that this broker leads.
@@ -49,6 +54,8 @@ impl Coordination {
         };
         let groups = Arc::new(GroupCoordinators::new(&host));
         let transactions = Arc::new(TransactionCoordinators::new(&host));
+        let shares = Arc::new(ShareCoordinators::new(&host));
+        let sharing = Arc::new(Sharing::new(&host, shares.clone()));
         let (published, config) = (host.published.clone(), metadata.config_source());
         let markers = MarkerWriter {
             host,
@@ -58,6 +65,8 @@ impl Coordination {
             enlisting: Enlisting::new(metadata.node_id, published, config, transactions.clone()),
             groups,
             transactions,
+            shares,
+            sharing,
             markers: Arc::new(markers),
             clock: clock.clone(),
             producer_ids: ProducerIds::default(),
@@ -69,6 +78,11 @@ impl Coordination {
     /// The current configuration.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.metadata.config()
+    }
+
+    /// The current metadata.
+    pub fn image(&self) -> Arc<Image> {
+        self.metadata.image()
     }
 
     /// Runs a command on the group's coordinator. `take` extracts the kind of reply that belongs to the command.

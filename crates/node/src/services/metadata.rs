@@ -6,7 +6,7 @@ use crate::session::peer::Peer;
 use compact_str::CompactString;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
 use ottla_base::protocol::features::Features;
-use ottla_base::types::NodeId;
+use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::metadata::feature;
 use ottla_decisions::metadata::{Broker, ConfigResource, Endpoint, Image, ResourceKind};
 use std::sync::Arc;
@@ -66,6 +66,12 @@ impl Metadata {
         let config = self.config();
         let served = config.values().list("group.coordinator.rebalance.protocols");
         self.image().feature(feature::GROUP_VERSION) >= 1 && served.iter().any(|name| name == "consumer")
+    }
+
+    /// Fails unless the cluster's features allow share groups.
+    pub fn check_share_groups(&self) -> Result<(), ErrorCode> {
+        let is_on = self.image().feature(feature::SHARE_VERSION) >= 1;
+        is_on.then_some(()).ok_or(ErrorCode::UnsupportedVersion)
     }
 
     /// An unfenced broker, and its endpoint on the listener that `peer` uses.

@@ -27,9 +27,12 @@ use ottla_schema::join_group_request::JoinGroupRequest;
 use ottla_schema::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::produce_request::ProduceRequest;
+use ottla_schema::share_acknowledge_request::ShareAcknowledgeRequest;
+use ottla_schema::share_fetch_request::ShareFetchRequest;
 use ottla_schema::sync_group_request::SyncGroupRequest;
 use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_schema::update_features_request::UpdateFeaturesRequest;
+use ottla_schema::write_share_group_state_request::WriteShareGroupStateRequest;
 use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -73,7 +76,7 @@ const CHANGES: [i16; 13] = [
 
 /// Requests that may wait for other requests: of followers, or of other members of a group. They reserve no memory,
 /// because the requests that they wait for may need it. Their responses are small, or are sent from files.
-const WAITING: [i16; 10] = [
+const WAITING: [i16; 13] = [
     AddPartitionsToTxnRequest::KEY,
     ConsumerGroupHeartbeatRequest::KEY,
     DeleteRecordsRequest::KEY,
@@ -81,8 +84,11 @@ const WAITING: [i16; 10] = [
     JoinGroupRequest::KEY,
     OffsetCommitRequest::KEY,
     ProduceRequest::KEY,
+    ShareAcknowledgeRequest::KEY,
+    ShareFetchRequest::KEY,
     SyncGroupRequest::KEY,
     TxnOffsetCommitRequest::KEY,
+    WriteShareGroupStateRequest::KEY,
     WriteTxnMarkersRequest::KEY,
 ];
 

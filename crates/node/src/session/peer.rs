@@ -5,9 +5,10 @@ use ottla_base::clock::milliseconds;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::system::Container;
 use ottla_decisions::metadata::Endpoint;
+use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The client of a connection.
@@ -30,6 +31,8 @@ pub struct Peer {
     follower_fetch: Arc<AtomicBool>,
     /// State of this client's telemetry.
     pub reporter: Arc<Reporter>,
+    /// A value that is dropped when the connection ends.
+    kept: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
     /// The endpoint that this client is told for this broker, if it differs from the registered one.
     pub told: Option<Endpoint>,
 }
@@ -49,6 +52,7 @@ impl Peer {
             exempt: Arc::default(),
             follower_fetch: Arc::default(),
             reporter: Arc::default(),
+            kept: Arc::default(),
             told: None,
         }
     }
@@ -67,6 +71,11 @@ impl Peer {
             principal,
             ..self.clone()
         }
+    }
+
+    /// The value that this connection keeps until it ends. The first call creates it. `None` if it has another type.
+    pub fn kept<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Option<&T> {
+        self.kept.get_or_init(|| Box::new(create())).downcast_ref()
     }
 
     /// Exempts the current request from the request quota, because the quota must not slow down replication.

@@ -24,7 +24,7 @@ pub fn subject(record: &Record) -> Option<(&CompactString, bool)> {
         Record::ConsumerTargetMember(key, value) => Some((&key.group_id, value.is_none())),
         Record::ConsumerCurrent(key, value) => Some((&key.group_id, value.is_none())),
         Record::ConsumerRegex(key, value) => Some((&key.group_id, value.is_none())),
-        Record::Offset(..) | Record::ClassicGroup(..) => None,
+        _ => None,
     }
 }
 
@@ -56,10 +56,8 @@ impl ConsumerGroup {
             Record::ConsumerCurrent(key, Some(value)) => {
                 self.moved(&key.member_id, CurrentAssignment::from_record(value))
             }
-            Record::ConsumerCurrent(key, None) => {
-                if self.members.contains_key(&key.member_id) {
-                    self.moved(&key.member_id, CurrentAssignment::gone());
-                }
+            Record::ConsumerCurrent(key, None) if self.members.contains_key(&key.member_id) => {
+                self.moved(&key.member_id, CurrentAssignment::gone());
             }
             Record::ConsumerTargetMember(key, Some(value)) => {
                 let target = Arc::new(read_target(value));
@@ -67,7 +65,7 @@ impl ConsumerGroup {
             }
             Record::ConsumerTargetMember(key, None) => drop(self.targets.remove(&key.member_id)),
             Record::ConsumerRegex(key, value) => self.resolved(&key.regular_expression, value.as_ref()),
-            Record::Offset(..) | Record::ClassicGroup(..) => {}
+            _ => {}
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) mod assignor;
 mod classic;
 pub(crate) mod commit;
 mod describe;
-mod hash;
+pub(in crate::group) mod hash;
 mod heartbeat;
 mod index;
 mod leave;

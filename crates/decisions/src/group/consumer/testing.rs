@@ -1,91 +1,19 @@
-//! A cluster, a clock and members for tests of consumer groups.
+//! A clock and members for tests of consumer groups.
 
 use crate::group::consumer::matching::Matching;
 use crate::group::consumer::{Changes, ConsumerGroup, Refusal, Timer};
 use crate::group::records::Record;
 use crate::group::{Client, VisibleTopics, consumer};
-use crate::metadata::{CoordinatorInputs, Image, MetadataRecord, Replay};
+pub use crate::metadata::testing::Cluster;
+use crate::metadata::{CoordinatorInputs, Image};
 use ottla_base::clock::Uptime;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::machine::Written;
 use ottla_base::types::{Timestamp, Uuid};
-use ottla_schema::config_record::ConfigRecord;
 use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_schema::partition_record::PartitionRecord;
-use ottla_schema::register_broker_record::RegisterBrokerRecord;
-use ottla_schema::remove_topic_record::RemoveTopicRecord;
-use ottla_schema::topic_record::TopicRecord;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// Builds images of the cluster's metadata.
-#[derive(Default)]
-pub struct Cluster {
-    replay: Replay,
-    offset: i64,
-    topics: u8,
-}
-
-impl Cluster {
-    pub fn write(&mut self, record: impl Into<MetadataRecord>) {
-        self.offset += 1;
-        self.replay.apply(self.offset, 1, &record.into()).unwrap();
-    }
-
-    pub fn broker(&mut self, id: i32, rack: Option<&str>) {
-        self.write(RegisterBrokerRecord {
-            broker_id: id,
-            rack: rack.map(Into::into),
-            ..Default::default()
-        });
-    }
-
-    pub fn topic(&mut self, name: &str, partitions: usize) -> Uuid {
-        self.topics += 1;
-        let id = Uuid([self.topics; 16]);
-        self.topic_with_id(name, id, &vec![&[1][..]; partitions]);
-        id
-    }
-
-    pub fn topic_with_id(&mut self, name: &str, id: Uuid, replicas: &[&[i32]]) {
-        self.write(TopicRecord {
-            name: name.into(),
-            topic_id: id,
-        });
-        for (index, replicas) in replicas.iter().enumerate() {
-            self.partition(id, index as i32, replicas);
-        }
-    }
-
-    pub fn partition(&mut self, topic_id: Uuid, partition_id: i32, replicas: &[i32]) {
-        self.write(PartitionRecord {
-            partition_id,
-            topic_id,
-            replicas: replicas.to_vec(),
-            isr: replicas.to_vec(),
-            leader: replicas.first().copied().unwrap_or(-1),
-            ..Default::default()
-        });
-    }
-
-    pub fn delete(&mut self, topic_id: Uuid) {
-        self.write(RemoveTopicRecord { topic_id });
-    }
-
-    pub fn group_config(&mut self, group: &str, name: &str, value: &str) {
-        self.write(ConfigRecord {
-            resource_type: 32,
-            resource_name: group.into(),
-            name: name.into(),
-            value: Some(value.into()),
-        });
-    }
-
-    pub fn image(&self) -> Image {
-        self.replay.image().clone()
-    }
-}
 
 /// Runs a group with a log and timers, as the coordinator runtime does.
 pub struct House {
@@ -133,7 +61,7 @@ impl House {
     }
 
     pub fn world(&mut self) -> CoordinatorInputs {
-        let offset = self.cluster.replay.image().offset;
+        let offset = self.cluster.offset();
         if self.image.as_ref().is_none_or(|image| image.offset != offset) {
             self.image = Some(Arc::new(self.cluster.image()));
         }

@@ -49,6 +49,7 @@ impl Groups {
         match self.groups.get(&request.group_id) {
             Some(Group::Classic(group)) => group.check_commit(turn, &request.member_id, instance, generation),
             Some(Group::Consumer(group)) => consumer_dispatch::check_commit(group, client, request),
+            Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // A client that stores offsets without being a member of a group.
             None if generation < 0 => Ok(()),
             None if client.version >= FIRST_WITH_GROUP_ID_NOT_FOUND => Err(ErrorCode::GroupIdNotFound),
@@ -74,8 +75,8 @@ impl Groups {
             Some(Group::Classic(group)) if !group.is_empty() && !group.uses_consumer_protocol() => {
                 return refuse(ErrorCode::NonEmptyGroup);
             }
+            Some(Group::Share(_)) | None => return refuse(ErrorCode::GroupIdNotFound),
             Some(group) => group,
-            None => return refuse(ErrorCode::GroupIdNotFound),
         };
         let (mut topics, mut records) = (Vec::with_capacity(request.topics.len()), Vec::new());
         for OffsetDeleteRequestTopic { name, partitions } in request.topics {

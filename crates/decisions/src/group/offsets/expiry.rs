@@ -41,6 +41,8 @@ impl Groups {
             let records = match group {
                 Group::Classic(group) => expired(id, group, self.offsets.of(id), (turn.now(), retention_ms)),
                 Group::Consumer(group) => Some(unread(id, group, self.offsets.of(id), (turn.now(), retention_ms))),
+                // Share groups never expire.
+                Group::Share(_) => None,
             };
             let Some(mut records) = records else {
                 continue;
@@ -94,6 +96,7 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
             Group::Consumer(group) => group.is_subscribed_to(topic),
+            Group::Share(_) => false,
         }
     }
 
@@ -102,6 +105,7 @@ impl Group {
         match self {
             Group::Classic(group) => vec![group.tombstone()],
             Group::Consumer(group) => group.tombstones(),
+            Group::Share(group) => group.tombstones(),
         }
     }
 
@@ -110,6 +114,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.stop_timers(turn),
             Group::Consumer(group) => set_timers(turn, &group.id, group.stopped_timers()),
+            // It is removed only without members, so it has no timers.
+            Group::Share(_) => {}
         }
     }
 }

@@ -44,7 +44,7 @@ impl Groups {
                 check_partitions(&permit, request)?;
             }
             None if generation < 0 => {}
-            None => return Err(ErrorCode::GroupIdNotFound),
+            Some(Group::Share(_)) | None => return Err(ErrorCode::GroupIdNotFound),
         }
         write(turn, request)
     }

@@ -21,7 +21,7 @@ fn kinds(records: &[Record]) -> Vec<&'static str> {
         Record::ConsumerCurrent(_, Some(_)) => "current",
         Record::ConsumerCurrent(_, None) => "-current",
         Record::ConsumerRegex(..) => "regex",
-        Record::Offset(..) | Record::ClassicGroup(..) => "other",
+        _ => "other",
     };
     records.iter().map(kind).collect()
 }

@@ -129,6 +129,11 @@ class Cluster implements ClusterInstance {
         properties.putAll(config.perServerOverrideProperties().getOrDefault(node.id, Map.of()));
         properties.putIfAbsent("unstable.feature.versions.enable", "true");
         properties.putIfAbsent("unstable.api.versions.enable", "true");
+        // Tests with this setting expect share groups to work without a place for their state, even on one broker.
+        if ("".equals(properties.get("group.share.persister.class.name"))) {
+            properties.putIfAbsent("share.coordinator.state.topic.replication.factor", "1");
+            properties.putIfAbsent("share.coordinator.state.topic.num.partitions", "1");
+        }
         Access.asKit(properties, config, node);
         // As in Kafka's test kit, because some tests fill the whole buffer.
         properties.putIfAbsent("log.cleaner.dedupe.buffer.size", "2097152");

@@ -1,0 +1,163 @@
+//! A share group in the group coordinator (KIP-932): its members, and the partitions that each of them reads.
+//!
+//! Several members may read the same partition, so a member gets its target assignment at once, without waiting for
+//! others to give anything up. A partition is assigned only after its state was created in the share coordinator.
+//!
+//! A group changes only when its records are applied (`apply.rs`). `heartbeat.rs` decides about members, `assignor.rs`
+//! computes assignments, and `partitions.rs` tracks which partitions have a state.
+
+mod apply;
+mod assignor;
+mod heartbeat;
+mod partitions;
+#[cfg(test)]
+mod tests;
+
+pub use heartbeat::ShareHeartbeat;
+pub use partitions::{PartitionsChange, SharePartitions};
+
+use crate::group::Groups;
+use crate::group::consumer::hash::TopicHashes;
+use crate::group::groups::Group;
+use crate::group::share::partitions::StatePartitions;
+use crate::group::turn::Turn;
+use crate::metadata::Image;
+use crate::share::ShareError;
+use compact_str::{CompactString, format_compact};
+use ottla_base::clock::Uptime;
+use ottla_base::types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
+use ottla_schema::list_groups_response::ListedGroup;
+use ottla_schema::share_group_describe_response::{self as described, DescribedGroup};
+use ottla_schema::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The group type and the protocol type of share groups.
+const SHARE: &str = "share";
+
+/// Partitions by topic id.
+pub type PartitionSet = BTreeMap<Uuid, BTreeSet<PartitionId>>;
+
+/// A member of a share group.
+#[derive(Clone, Default, PartialEq)]
+struct Member {
+    /// Its client and its subscription, sorted.
+    metadata: ShareGroupMemberMetadataValue,
+    epoch: i32,
+    /// A member that has missed a response may still send this epoch.
+    previous_epoch: i32,
+    assigned: PartitionSet,
+}
+
+/// A share group.
+pub struct ShareGroup {
+    id: CompactString,
+    /// Grows with each change that needs a new assignment.
+    epoch: i32,
+    /// Hash of the subscribed topics at that epoch.
+    metadata_hash: i64,
+    members: BTreeMap<CompactString, Member>,
+    /// The group epoch for which the target assignment was computed.
+    target_epoch: i32,
+    /// When that was.
+    target_time: Timestamp,
+    targets: BTreeMap<CompactString, PartitionSet>,
+    partitions: StatePartitions,
+    // The remaining fields are not stored.
+    hashes: TopicHashes,
+    /// The offset of the metadata image with which a heartbeat found nothing to do for the group, unless it has changed.
+    settled_at: Option<Offset>,
+    /// Until this time, the partitions that are being initialized are not asked for again.
+    initializing_until: Uptime,
+}
+
+impl ShareGroup {
+    fn new(id: CompactString) -> ShareGroup {
+        ShareGroup {
+            id,
+            epoch: 1,
+            metadata_hash: 0,
+            members: BTreeMap::new(),
+            target_epoch: 1,
+            target_time: 0,
+            targets: BTreeMap::new(),
+            partitions: StatePartitions::default(),
+            hashes: TopicHashes::default(),
+            settled_at: None,
+            initializing_until: Uptime::default(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    fn state(&self) -> CompactString {
+        if self.is_empty() { "Empty" } else { "Stable" }.into()
+    }
+
+    pub(in crate::group) fn list(&self) -> ListedGroup {
+        ListedGroup {
+            group_id: self.id.clone(),
+            protocol_type: SHARE.into(),
+            group_state: self.state(),
+            group_type: SHARE.into(),
+        }
+    }
+
+    fn describe(&self, image: &Image) -> DescribedGroup {
+        let members = self.members.iter().map(|(id, member)| {
+            let topics = member.assigned.iter().filter_map(|(topic_id, partitions)| {
+                Some(described::TopicPartitions {
+                    topic_id: *topic_id,
+                    topic_name: image.topic_by_id(*topic_id)?.name.clone(),
+                    partitions: partitions.iter().copied().collect(),
+                })
+            });
+            let metadata = member.metadata.clone();
+            described::Member {
+                member_id: id.clone(),
+                rack_id: metadata.rack_id,
+                member_epoch: member.epoch,
+                client_id: metadata.client_id,
+                client_host: metadata.client_host,
+                subscribed_topic_names: metadata.subscribed_topic_names,
+                assignment: described::Assignment {
+                    topic_partitions: topics.collect(),
+                },
+            }
+        });
+        DescribedGroup {
+            group_id: self.id.clone(),
+            group_state: self.state(),
+            group_epoch: self.epoch,
+            assignment_epoch: self.target_epoch,
+            assignor_name: assignor::NAME.into(),
+            members: members.collect(),
+            ..Default::default()
+        }
+    }
+}
+
+impl Groups {
+    /// ShareGroupDescribe for one group.
+    pub(in crate::group) fn describe_share(&mut self, turn: &Turn<'_>, id: &str) -> Result<DescribedGroup, ShareError> {
+        let group = self.share(id)?.ok_or_else(|| not_found(id))?;
+        Ok(group.describe(&turn.world.image))
+    }
+
+    /// The share group with this id, if there is one. Fails if the id belongs to another type of group.
+    fn share(&mut self, id: &str) -> Result<Option<&mut ShareGroup>, ShareError> {
+        match self.groups.get_mut(id) {
+            None => Ok(None),
+            Some(Group::Share(group)) => Ok(Some(group)),
+            Some(Group::Classic(_) | Group::Consumer(_)) => {
+                let message = format_compact!("Group {id} is not a share group.");
+                Err(ShareError::new(ErrorCode::GroupIdNotFound, message))
+            }
+        }
+    }
+}
+
+fn not_found(id: &str) -> ShareError {
+    ShareError::new(ErrorCode::GroupIdNotFound, format_compact!("Group {id} not found."))
+}

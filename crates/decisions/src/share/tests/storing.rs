@@ -1,0 +1,148 @@
+//! Share partitions together with their coordinator, while both lose their memory.
+
+use super::*;
+use crate::metadata::driver::Driver;
+use crate::metadata::testing::Cluster;
+use crate::share::AcknowledgeType::{Accept, Release};
+use crate::share::{Command, Reply, ShareKey, ShareState, ShareStates, StateOperation};
+use ottla_base::system::seeded::Chance;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A coordinator with one initialized share partition.
+struct Store {
+    driver: Driver<ShareStates>,
+    key: ShareKey,
+}
+
+impl Store {
+    fn new() -> Store {
+        let mut cluster = Cluster::default();
+        let key = ShareKey {
+            group: "g".into(),
+            topic_id: cluster.topic("t", 1),
+            partition: 0,
+        };
+        let mut driver = Driver::with(&[("share.coordinator.snapshot.update.records.per.snapshot", "7")]);
+        driver.world.image = Arc::new(cluster.image());
+        let mut store = Store { driver, key };
+        store.initialize(1, -1).unwrap();
+        store
+    }
+
+    fn ask(&mut self, operation: StateOperation) -> Result<ShareState, ErrorCode> {
+        match self.driver.run(Command::On(self.key.clone(), operation)) {
+            Reply::State(result) => result.map_err(|error| error.code),
+            Reply::Snapshots(..) => panic!("not the reply to an operation"),
+        }
+    }
+
+    fn initialize(&mut self, state_epoch: i32, start_offset: Offset) -> Result<ShareState, ErrorCode> {
+        self.ask(StateOperation::Initialize {
+            state_epoch,
+            start_offset,
+        })
+    }
+
+    fn load(&mut self, leader_epoch: i32) -> SharePartition {
+        SharePartition::new(&self.ask(StateOperation::Read(leader_epoch)).unwrap(), leader_epoch, 0)
+    }
+
+    fn write(&mut self, state_epoch: i32, leader_epoch: i32, start_offset: Offset) -> Result<(), ErrorCode> {
+        let change = ShareState {
+            state_epoch,
+            leader_epoch,
+            start_offset,
+            ..ShareState::ZERO
+        };
+        self.ask(StateOperation::Write(change)).map(drop)
+    }
+
+    fn start_offset(&mut self) -> Offset {
+        self.ask(StateOperation::ReadSummary).unwrap().start_offset
+    }
+}
+
+#[test]
+fn a_new_leader_and_a_reset_fence_earlier_writers() {
+    let mut store = Store::new();
+    store.load(3);
+    assert_eq!(store.write(1, 2, 10), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(store.ask(StateOperation::Read(2)), Err(ErrorCode::FencedLeaderEpoch));
+    store.initialize(2, 5).unwrap();
+    assert_eq!(store.write(1, 3, 10), Err(ErrorCode::FencedStateEpoch));
+    assert_eq!(store.initialize(1, 0), Err(ErrorCode::FencedStateEpoch));
+    assert_eq!(store.start_offset(), 5);
+}
+
+#[test]
+fn requests_that_arrive_late_do_not_undo_progress() {
+    let mut store = Store::new();
+    assert_eq!((store.write(1, 0, 20), store.write(1, 0, 10)), (Ok(()), Ok(())));
+    store.initialize(1, -1).unwrap();
+    assert_eq!(store.start_offset(), 20);
+}
+
+#[test]
+fn the_next_snapshot_removes_the_states_of_deleted_topics() {
+    let mut store = Store::new();
+    let image = std::mem::take(&mut store.driver.world.image);
+    store.driver.run(Command::Snapshot(None));
+    store.driver.world.image = image;
+    assert_eq!(store.ask(StateOperation::Read(0)), Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn through_all_failures_no_accepted_record_returns_and_no_other_is_forgotten() {
+    const END: Offset = 300;
+    let (log, settings) = (log(END), settings());
+    for seed in 1..=100 {
+        let (mut random, mut store, mut epoch) = (Chance(seed), Store::new(), 0);
+        let mut partition = store.load(epoch);
+        // Records whose acceptance is stored, those for which it is not yet, and those that have had their last chance.
+        let (mut accepted, mut unstored, mut exhausted) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+        for step in 0..1_500 {
+            let is_calm = step > 300;
+            let limits = AcquireLimits {
+                is_strict: random.below(2) == 0,
+                ..limits("a", 1 + random.below(25) as i64)
+            };
+            for (offsets, count) in fetch(&mut partition, &log, limits, &settings) {
+                assert!(count <= settings.delivery_count_limit, "seed {seed}");
+                for offset in offsets {
+                    assert!(!accepted.contains(&offset), "seed {seed}: {offset} returns");
+                    exhausted.extend((count == settings.delivery_count_limit).then_some(offset));
+                    match if is_calm { 0 } else { random.below(4) } {
+                        0 | 1 => {
+                            unstored.extend(report(&mut partition, "a", offset..offset + 1, Accept).map(|()| offset))
+                        }
+                        2 => report(&mut partition, "a", offset..offset + 1, Release).unwrap(),
+                        _ => {}
+                    }
+                }
+            }
+            match if is_calm { 0 } else { random.below(10) } {
+                0..=5 => {
+                    partition.expire(Uptime(i64::MAX), &settings);
+                    partition
+                        .take_changes()
+                        .map(|change| store.ask(StateOperation::Write(change)).unwrap());
+                    accepted.extend(unstored.drain(..));
+                }
+                6 => {
+                    epoch += 1;
+                    (partition, unstored) = (store.load(epoch), Vec::new());
+                }
+                7 => {
+                    let obsolete = store.driver.log.len();
+                    store.driver.run(Command::Snapshot(None));
+                    store.driver.log.drain(..obsolete);
+                    store.driver.reload();
+                }
+                _ => {}
+            }
+        }
+        let forgotten = (0..END).find(|offset| !accepted.contains(offset) && !exhausted.contains(offset));
+        assert_eq!((forgotten, store.start_offset()), (None, END), "seed {seed}");
+    }
+}

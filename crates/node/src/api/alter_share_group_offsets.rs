@@ -1,0 +1,133 @@
+//! AlterShareGroupOffsets (key 91, v0): sets the start offsets of a share group without members. All records from there on
+//! are delivered again, with new delivery counts.
+
+use crate::handling::creatable::image_with;
+use crate::handling::share_states::{change_partitions, share_key};
+use crate::services::{ControllerAccess, Coordination, Metadata};
+use crate::session::context::Context;
+use compact_str::CompactString;
+use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
+use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_decisions::group::{PartitionSet, PartitionsChange};
+use ottla_decisions::share::{ShareError, StateOperation, TOPIC};
+use ottla_schema::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
+use ottla_schema::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as PartitionResult,
+    AlterShareGroupOffsetsResponseTopic as TopicResult,
+};
+use std::collections::BTreeMap;
+
+/// The wanted start offsets by topic name and partition. An error replaces an offset that is not set.
+type Offsets = BTreeMap<CompactString, (Uuid, BTreeMap<PartitionId, Result<Offset, ShareError>>)>;
+
+pub async fn handle(
+    cx: &Context,
+    metadata: &Metadata,
+    controller: &ControllerAccess,
+    coordinators: &Coordination,
+    request: AlterShareGroupOffsetsRequest,
+) -> AlterShareGroupOffsetsResponse {
+    let altering = async {
+        metadata.check_share_groups()?;
+        if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
+            return Err(ErrorCode::GroupAuthorizationFailed.into());
+        }
+        let mut offsets = checked(cx, metadata, &request);
+        if !partitions_of(&offsets).is_empty() {
+            image_with(cx, metadata, controller, TOPIC).await;
+        }
+        reset(coordinators, &request.group_id, &mut offsets).await?;
+        Ok(offsets)
+    };
+    let altered = altering.await;
+    let (error_code, error_message) = ShareError::fields(&altered);
+    let topics = altered
+        .unwrap_or_default()
+        .into_iter()
+        .map(|(topic_name, (topic_id, partitions))| {
+            let partitions = partitions.into_iter().map(|(partition_index, result)| {
+                let (error_code, error_message) = ShareError::fields(&result);
+                PartitionResult {
+                    partition_index,
+                    error_code,
+                    error_message,
+                }
+            });
+            TopicResult {
+                topic_name,
+                topic_id,
+                partitions: partitions.collect(),
+            }
+        });
+    AlterShareGroupOffsetsResponse {
+        error_code,
+        error_message,
+        responses: topics.collect(),
+        ..Default::default()
+    }
+}
+
+fn checked(cx: &Context, metadata: &Metadata, request: &AlterShareGroupOffsetsRequest) -> Offsets {
+    let (image, mut offsets) = (metadata.image(), Offsets::new());
+    for topic in &request.topics {
+        let may_read = cx.allows(Operation::Read, Resource::Topic(&topic.topic_name));
+        let known = image.topic(&topic.topic_name).filter(|_| may_read);
+        let (topic_id, partitions) = offsets.entry(topic.topic_name.clone()).or_default();
+        *topic_id = known.map(|known| known.id).unwrap_or_default();
+        for wanted in &topic.partitions {
+            let offset = match known.and_then(|known| known.partition(wanted.partition_index)) {
+                Some(_) => Ok(wanted.start_offset),
+                None if may_read => Err(ErrorCode::UnknownTopicOrPartition.into()),
+                None => Err(ErrorCode::TopicAuthorizationFailed.into()),
+            };
+            partitions.insert(wanted.partition_index, offset);
+        }
+    }
+    offsets
+}
+
+/// The partitions without errors.
+fn partitions_of(offsets: &Offsets) -> PartitionSet {
+    let mut set = PartitionSet::new();
+    for (topic_id, partitions) in offsets.values() {
+        for (index, _) in partitions.iter().filter(|(_, offset)| offset.is_ok()) {
+            set.entry(*topic_id).or_default().insert(*index);
+        }
+    }
+    set
+}
+
+async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut Offsets) -> Result<(), ShareError> {
+    let _reservation = coordinators.sharing.reserve(group)?;
+    let state_epoch = change_partitions(
+        coordinators,
+        group,
+        PartitionsChange::BeginReset(partitions_of(offsets)),
+    )
+    .await?
+    .epoch;
+    for (topic_id, partitions) in offsets.values_mut() {
+        for (index, offset) in partitions {
+            let Ok(start_offset) = *offset else { continue };
+            let operation = StateOperation::Initialize {
+                state_epoch,
+                start_offset,
+            };
+            if let Err(error) = coordinators
+                .sharing
+                .states
+                .ask(&share_key(group, *topic_id, *index), operation)
+                .await
+            {
+                *offset = Err(error);
+            }
+        }
+    }
+    change_partitions(
+        coordinators,
+        group,
+        PartitionsChange::Initialized(partitions_of(offsets)),
+    )
+    .await
+    .map(drop)
+}

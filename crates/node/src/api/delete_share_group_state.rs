@@ -1,0 +1,34 @@
+//! DeleteShareGroupState (key 86, v0): a group coordinator deletes the states of share partitions.
+
+use crate::handling::share_states::StateRequest;
+use crate::services::Coordination;
+use crate::session::context::Context;
+use ottla_decisions::share::{ShareError, StateOperation};
+use ottla_schema::delete_share_group_state_request::DeleteShareGroupStateRequest;
+use ottla_schema::delete_share_group_state_response::{
+    DeleteShareGroupStateResponse, DeleteStateResult, PartitionResult,
+};
+
+pub async fn handle(
+    cx: &Context,
+    coordinators: &Coordination,
+    request: DeleteShareGroupStateRequest,
+) -> DeleteShareGroupStateResponse {
+    let states = StateRequest::new(cx, coordinators, &request.group_id);
+    let mut results = Vec::new();
+    for topic in states.topics(request.topics, |topic| topic.partitions.is_empty()) {
+        let (topic_id, mut partitions) = (topic.topic_id, Vec::new());
+        for wanted in topic.partitions {
+            let operation = StateOperation::Delete;
+            let result = states.run(topic_id, wanted.partition, operation).await;
+            let (error_code, error_message) = ShareError::fields(&result);
+            partitions.push(PartitionResult {
+                partition: wanted.partition,
+                error_code,
+                error_message,
+            });
+        }
+        results.push(DeleteStateResult { topic_id, partitions });
+    }
+    DeleteShareGroupStateResponse { results }
+}

@@ -1,0 +1,258 @@
+//! Acquires records for a ShareFetch, and waits if there are none.
+//!
+//! The broker reads only the headers of the batches. The records are sent as ranges of the log's files, as for a Fetch.
+
+use crate::replication::partition::Upto;
+use crate::replication::waiting::Waiters;
+use crate::sharing::{Lease, Sharing, TopicPartition};
+use ottla_base::record::header::BatchHeader;
+use ottla_base::system::Instant;
+use ottla_base::types::{ErrorCode, Offset};
+use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
+use ottla_disk::log::{Log, LogSlice, ReadError};
+use ottla_schema::file_range::FileRange;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::timeout_at;
+
+/// The limits of a ShareFetch, for all partitions together.
+#[derive(Clone, Copy)]
+pub struct FetchLimits<'a> {
+    pub records: AcquireLimits<'a>,
+    pub min_bytes: u32,
+    pub max_bytes: u32,
+    pub max_wait: Duration,
+    pub settings: ShareSettings,
+}
+
+/// A partition of a fetch, and what was acquired in it.
+pub struct Source {
+    pub at: TopicPartition,
+    /// An error replaces the lease.
+    pub lease: Result<Lease, ShareError>,
+    pub delivery: Option<Delivery>,
+}
+
+/// Acquired records, and the batches that contain them.
+pub struct Delivery {
+    pub acquired: Vec<Acquired>,
+    pub batches: FileRange,
+}
+
+/// The result of one look at a partition.
+enum Attempt {
+    Delivered(Delivery),
+    /// The records that were read are hidden, deleted, or acquired by another consumer. There may be others.
+    Again,
+    Nothing,
+}
+
+impl Source {
+    /// Makes the acquired records available again, because they are not sent.
+    pub fn give_back(&mut self, member: &str) {
+        if let (Ok(lease), Some(delivery)) = (&self.lease, self.delivery.take()) {
+            // A share partition that has ended has no locks any more.
+            let _ = lease.change(|state| state.give_back(member, &delivery.acquired));
+            lease.wake();
+        }
+    }
+}
+
+impl FetchLimits<'_> {
+    fn upto(&self) -> Upto {
+        if self.settings.reads_committed {
+            Upto::LastStableOffset
+        } else {
+            Upto::HighWatermark
+        }
+    }
+}
+
+/// Returns when records were acquired, when all partitions have errors, or when the time is over.
+pub async fn fetch(sharing: &Sharing, sources: &mut [Source], mut limits: FetchLimits<'_>) {
+    let deadline = Instant::now() + limits.max_wait;
+    let mut waiting = None::<Waiting>;
+    loop {
+        let is_over = Instant::now() >= deadline;
+        limits.records.now = sharing.host.clock.uptime();
+        let may_acquire =
+            is_over || limits.min_bytes <= 1 || readable_bytes(sources, &limits) >= limits.min_bytes.into();
+        let has_more = may_acquire && acquire_all(sources, limits);
+        let has_records = sources.iter().any(|source| source.delivery.is_some());
+        if is_over || has_records || sources.iter().all(|source| source.lease.is_err()) {
+            return;
+        }
+        if has_more {
+            tokio::task::yield_now().await;
+            continue;
+        }
+        // After registering, the partitions are read once more, so that a change in between is not missed.
+        match waiting.take() {
+            Some(waiting) => drop(timeout_at(deadline, waiting.notify.notified()).await),
+            None => waiting = Some(Waiting::register(sources, limits.upto())),
+        }
+    }
+}
+
+/// Looks at each partition once. Returns whether another look may find records at once.
+fn acquire_all(sources: &mut [Source], mut limits: FetchLimits<'_>) -> bool {
+    let (mut has_more, mut is_first) = (false, true);
+    for source in sources {
+        let Ok(lease) = &source.lease else { continue };
+        match acquire(lease, &limits, is_first) {
+            Ok(Attempt::Delivered(delivery)) => {
+                let counts = delivery
+                    .acquired
+                    .iter()
+                    .map(|acquired| acquired.offsets.end - acquired.offsets.start);
+                limits.records.max_records -= counts.sum::<i64>();
+                limits.max_bytes = limits.max_bytes.saturating_sub(delivery.batches.length);
+                lease.replica.traffic.bytes_out.add(delivery.batches.length.into());
+                (source.delivery, is_first) = (Some(delivery), false);
+            }
+            Ok(Attempt::Again) => has_more = true,
+            Ok(Attempt::Nothing) => {}
+            Err(error) => source.lease = Err(error),
+        }
+    }
+    has_more
+}
+
+/// The first batch of a response may exceed `max_bytes`, because the consumer could not get past it otherwise.
+fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<Attempt, ShareError> {
+    let Some(wanted) = wanted(lease, limits)? else {
+        return Ok(Attempt::Nothing);
+    };
+    let (log, upto) = (lease.replica.log(), lease.replica.upto(limits.upto()));
+    let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
+        Ok(slice) => slice,
+        Err(ReadError::OutOfRange { log_start, .. }) if wanted.start < log_start => {
+            lease.change(|state| state.skip_to(log_start))?;
+            return Ok(Attempt::Again);
+        }
+        // The offsets of the group were set beyond the end of the log.
+        Err(ReadError::OutOfRange { .. }) => return Ok(Attempt::Nothing),
+        Err(error) => return Err(ErrorCode::from(error).into()),
+    };
+    let headers = slice.headers_before(wanted.end).map_err(ErrorCode::from)?;
+    let Some(range) = slice.range.as_ref().filter(|_| !headers.is_empty()) else {
+        return Ok(Attempt::Nothing);
+    };
+    let spans = spans(&log, &slice, &headers, limits.settings.reads_committed)?;
+    // If this broker became a follower meanwhile, its log may have other records now.
+    lease.check_leadership()?;
+    let acquired = lease.change(|state| state.acquire(wanted.start, &spans, &limits.records, &limits.settings))?;
+    let acquired = acquired.unwrap_or_default();
+    let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
+        return Ok(Attempt::Again);
+    };
+    let batches = covering(range, &headers, first.offsets.start..last.offsets.end);
+    Ok(Attempt::Delivered(Delivery { acquired, batches }))
+}
+
+fn wanted(lease: &Lease, limits: &FetchLimits<'_>) -> Result<Option<Range<Offset>>, ShareError> {
+    lease.check_leadership()?;
+    if lease.is_unchecked() {
+        return Ok(None);
+    }
+    let wanted = lease.change(|state| state.wanted(limits.records.max_records, &limits.settings))?;
+    Ok(wanted.flatten())
+}
+
+/// How many bytes the partitions have from their next available records on. A partition with an error counts as enough.
+fn readable_bytes(sources: &[Source], limits: &FetchLimits<'_>) -> u64 {
+    let bytes = |lease: &Lease| {
+        let Some(wanted) = wanted(lease, limits).ok()? else {
+            return Some(0);
+        };
+        let upto = lease.replica.upto(limits.upto());
+        Some(
+            lease
+                .replica
+                .log()
+                .read(wanted.start, limits.min_bytes, true, upto)
+                .ok()?
+                .length(),
+        )
+    };
+    let leases = sources.iter().filter_map(|source| source.lease.as_ref().ok());
+    leases.map(|lease| u64::from(bytes(lease).unwrap_or(u32::MAX))).sum()
+}
+
+/// Share consumers get no list of aborted transactions, so the broker hides their batches.
+fn spans(
+    log: &Log,
+    slice: &LogSlice,
+    headers: &[(u64, BatchHeader)],
+    hides_aborted: bool,
+) -> Result<Vec<BatchSpan>, ErrorCode> {
+    let aborted = if hides_aborted {
+        log.aborted_in(slice, slice.first_offset)
+    } else {
+        Ok(Vec::new())
+    };
+    let aborted = aborted.map_err(|_| ErrorCode::KafkaStorageError)?;
+    let spans = headers.iter().map(|(_, header)| {
+        let mut own = aborted
+            .iter()
+            .filter(|aborted| aborted.producer_id == header.producer_id);
+        BatchSpan {
+            offsets: header.base_offset..header.next_offset(),
+            is_hidden: header.is_transactional()
+                && own.any(|own| (own.first_offset..own.last_offset).contains(&header.base_offset)),
+        }
+    });
+    Ok(spans.collect())
+}
+
+/// The part of `range` with the batches that hold these offsets. If they lie in a gap, it has the next batch.
+fn covering(range: &FileRange, headers: &[(u64, BatchHeader)], offsets: Range<Offset>) -> FileRange {
+    let first = headers.partition_point(|(_, header)| header.next_offset() <= offsets.start);
+    let last = headers
+        .partition_point(|(_, header)| header.base_offset < offsets.end)
+        .max(first + 1);
+    let sizes = headers
+        .iter()
+        .take(last)
+        .skip(first)
+        .filter_map(|(_, header)| header.size());
+    FileRange {
+        source: range.source.clone(),
+        position: headers.get(first).map_or(range.position, |(position, _)| *position),
+        length: sizes.sum::<usize>() as u32,
+    }
+}
+
+/// A fetch that waits for new records, or for records that become available again. Dropping it ends the wait.
+struct Waiting {
+    leases: Vec<Lease>,
+    upto: Upto,
+    notify: Arc<Notify>,
+}
+
+impl Waiting {
+    fn register(sources: &[Source], upto: Upto) -> Waiting {
+        let leases = sources.iter().filter_map(|source| source.lease.as_ref().ok().cloned());
+        let waiting = Waiting {
+            leases: leases.collect(),
+            upto,
+            notify: Arc::default(),
+        };
+        waiting.lists().for_each(|list| list.add(&waiting.notify));
+        waiting
+    }
+
+    fn lists(&self) -> impl Iterator<Item = &Waiters> {
+        self.leases
+            .iter()
+            .flat_map(|lease| [&lease.waiters, lease.replica.waiters(self.upto)])
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.lists().for_each(Waiters::leave);
+    }
+}

@@ -1,0 +1,117 @@
+//! Delivers the records of the partitions that this broker leads to share groups (KIP-932).
+//!
+//! `ottla_decisions::share` decides; this room adds tasks, timers, logs and other brokers. Begin with `partition.rs`, which
+//! loads a share partition and stores its changes through `state_client.rs`. `fetching.rs` acquires records for a
+//! ShareFetch, and `sessions.rs` remembers which partitions each consumer reads.
+
+mod fetching;
+mod initializing;
+mod partition;
+mod sessions;
+mod state_client;
+
+pub use fetching::{FetchLimits, Source, fetch};
+pub use partition::{Lease, Storing};
+pub use sessions::{CLOSE, MemberKey, OPEN, SessionUpdate};
+pub use state_client::StateClient;
+
+use crate::coordinator::Host;
+use crate::coordinator::shares::ShareCoordinators;
+use crate::sharing::partition::LedPartition;
+use crate::sharing::sessions::Sessions;
+use compact_str::CompactString;
+use ottla_base::locks::Mutex;
+use ottla_base::system::Home;
+use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_decisions::metadata::Image;
+use ottla_decisions::share::{Acknowledgement, ShareError, ShareKey, ShareSettings};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+/// A topic id and a partition index.
+pub type TopicPartition = (Uuid, PartitionId);
+
+/// The share partitions and share sessions of this broker.
+pub struct Sharing {
+    host: Host,
+    pub states: StateClient,
+    /// The share partitions that sessions use, or that still have locks or changes to store.
+    partitions: Mutex<HashMap<ShareKey, Arc<LedPartition>>>,
+    sessions: Mutex<Sessions>,
+    /// The groups whose states are being created, reset or deleted.
+    reserved: Mutex<HashSet<CompactString>>,
+    runtime: Home,
+}
+
+impl Sharing {
+    /// Must be called within a tokio runtime.
+    pub fn new(host: &Host, coordinators: Arc<ShareCoordinators>) -> Sharing {
+        Sharing {
+            host: host.clone(),
+            states: StateClient::new(host.clone(), coordinators),
+            partitions: Mutex::default(),
+            sessions: Mutex::default(),
+            reserved: Mutex::default(),
+            runtime: Home::current(),
+        }
+    }
+
+    /// The current configuration of a group.
+    pub fn settings(&self, group: &str) -> ShareSettings {
+        ShareSettings::of(group, &self.host.published.image(), &(self.host.config)())
+    }
+
+    /// The share partition, which begins to load if it is new. Fails if this broker does not lead the partition.
+    pub fn open(self: &Arc<Self>, image: &Image, key: ShareKey) -> Result<Lease, ErrorCode> {
+        let replica = self.host.replicas.find(image, key.topic_id, key.partition)?;
+        let leader_epoch = replica.check_leadership(-1)?.leader_epoch;
+        let mut partitions = self.partitions.lock();
+        // In an earlier leader epoch, another broker may have changed the state meanwhile.
+        let known = partitions.get(&key).filter(|known| known.leader_epoch >= leader_epoch);
+        if let Some(lease) = known.and_then(LedPartition::lease) {
+            return Ok(lease);
+        }
+        let (partition, lease) = LedPartition::new(key.clone(), replica, leader_epoch);
+        let outdated = partitions.insert(key, partition.clone());
+        drop(partitions);
+        outdated.inspect(|outdated| outdated.fail(ErrorCode::NotLeaderOrFollower.into()));
+        let this = self.clone();
+        self.runtime.spawn(async move {
+            partition.serve(&this).await;
+            let mut partitions = this.partitions.lock();
+            if partitions
+                .get(&partition.key)
+                .is_some_and(|known| Arc::ptr_eq(known, &partition))
+            {
+                partitions.remove(&partition.key);
+            }
+        });
+        Ok(lease)
+    }
+
+    /// Applies the acknowledgements of a member. They may be confirmed once the result is stored.
+    pub fn acknowledge(
+        &self,
+        key: &ShareKey,
+        member: &str,
+        acknowledgements: &[Acknowledgement],
+        settings: &ShareSettings,
+    ) -> Result<Storing, ShareError> {
+        let known = self.partitions.lock().get(key).cloned();
+        let Some(partition) = known else {
+            let replica = self
+                .host
+                .replicas
+                .find(&self.host.published.image(), key.topic_id, key.partition)?;
+            replica.check_leadership(-1)?;
+            return Err(ErrorCode::UnknownTopicOrPartition.into());
+        };
+        partition.check_leadership()?;
+        let now = self.host.clock.uptime();
+        let applied = partition.change(|state| state.acknowledge(member, acknowledgements, now, settings))?;
+        // A share partition that is still loading has handed out no records.
+        applied.unwrap_or_else(|| Err(ErrorCode::InvalidRecordState.into()))?;
+        partition.wake();
+        Ok(partition.storing())
+    }
+}

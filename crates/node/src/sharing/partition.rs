@@ -1,0 +1,324 @@
+//! A share partition while this broker leads it, with the task that loads it, stores its changes and ends its locks.
+//!
+//! There is one write at a time. It contains all changes since the last one, so many acknowledgements share a write. If it
+//! fails, the share partition is dropped, and the next fetch loads it again from what was stored.
+//!
+//! Nobody tells the leader when the offsets of a group are reset or deleted. So the task compares its state with the stored
+//! one when a consumer begins to read, and before the first write after a pause.
+
+use crate::replication::partition::{Partition, Upto};
+use crate::replication::waiting::Waiters;
+use crate::sharing::Sharing;
+use ottla_base::clock::Uptime;
+use ottla_base::locks::Mutex;
+use ottla_base::system;
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
+use ottla_decisions::share::{OffsetReset, ShareError, ShareKey, SharePartition, ShareState, StateOperation};
+use std::ops::Deref;
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+/// A group cannot be emptied, deleted and created again between two writes that are at most this far apart.
+const SHORT_PAUSE_MS: i64 = 100;
+
+/// A share partition in one leader epoch.
+pub struct LedPartition {
+    pub(super) key: ShareKey,
+    pub(super) replica: Arc<Partition>,
+    pub(super) leader_epoch: LeaderEpoch,
+    state: Mutex<State>,
+    /// Fetches that wait until the state is loaded, or until records are released or done with.
+    pub(super) waiters: Waiters,
+    /// Wakes the task.
+    has_work: Notify,
+    /// The number of writes that have succeeded, or the error with which this share partition has ended.
+    stored: watch::Sender<Result<u64, ShareError>>,
+}
+
+struct State {
+    /// `None` while it is loading.
+    records: Result<Option<SharePartition>, ShareError>,
+    leases: usize,
+    /// Whether no records may be acquired until the state was compared with the stored one.
+    is_unchecked: bool,
+    /// The number of writes that were begun.
+    writes: u64,
+    /// The time at which the task looks for expired locks, if there are any locks.
+    next_expiry: Option<Uptime>,
+}
+
+/// The next step of the task.
+enum Step {
+    Check,
+    Write(ShareState),
+    /// Waits for a change, but not beyond this time.
+    Wait(Option<Uptime>),
+    End,
+}
+
+/// Keeps a share partition loaded. Without leases it is dropped, so that it is read again after its offsets were reset.
+pub struct Lease(Arc<LedPartition>);
+
+impl Deref for Lease {
+    type Target = LedPartition;
+
+    fn deref(&self) -> &LedPartition {
+        &self.0
+    }
+}
+
+impl Clone for Lease {
+    fn clone(&self) -> Lease {
+        self.state.lock().leases += 1;
+        Lease(self.0.clone())
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let mut state = self.state.lock();
+        state.leases -= 1;
+        if state.leases == 0 {
+            self.has_work.notify_one();
+        }
+    }
+}
+
+/// Changes that are on their way to the share coordinator.
+pub struct Storing {
+    stored: watch::Receiver<Result<u64, ShareError>>,
+    write: u64,
+}
+
+impl Storing {
+    /// Resolves when the changes are committed, or can no longer be.
+    pub async fn done(mut self) -> Result<(), ShareError> {
+        let is_decided = |stored: &Result<u64, ShareError>| !stored.as_ref().is_ok_and(|writes| *writes < self.write);
+        let stored = self.stored.wait_for(is_decided).await;
+        stored.map_err(|_| ErrorCode::NotLeaderOrFollower)?.clone().map(drop)
+    }
+}
+
+impl LedPartition {
+    pub(super) fn new(key: ShareKey, replica: Arc<Partition>, leader_epoch: LeaderEpoch) -> (Arc<LedPartition>, Lease) {
+        let state = State {
+            records: Ok(None),
+            leases: 1,
+            is_unchecked: false,
+            writes: 0,
+            next_expiry: None,
+        };
+        let partition = Arc::new(LedPartition {
+            key,
+            replica,
+            leader_epoch,
+            state: Mutex::new(state),
+            waiters: Waiters::default(),
+            has_work: Notify::new(),
+            stored: watch::Sender::new(Ok(0)),
+        });
+        (partition.clone(), Lease(partition))
+    }
+
+    /// `None` if this share partition has ended.
+    pub(super) fn lease(self: &Arc<Self>) -> Option<Lease> {
+        let mut state = self.state.lock();
+        state.records.as_ref().ok()?;
+        state.leases += 1;
+        Some(Lease(self.clone()))
+    }
+
+    /// Fails if this broker does not lead the partition any more, or leads it in a later epoch.
+    pub(super) fn check_leadership(&self) -> Result<(), ErrorCode> {
+        let role = self.replica.check_leadership(self.leader_epoch);
+        role.map(drop).map_err(|_| ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Reads or changes the state. Returns `None` while it is loading.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut SharePartition) -> T) -> Result<Option<T>, ShareError> {
+        let state = &mut *self.state.lock();
+        let Some(records) = state.records.as_mut().map_err(|error| error.clone())? else {
+            return Ok(None);
+        };
+        let result = change(records);
+        if records.has_changes() || (state.next_expiry.is_none() && records.next_expiry().is_some()) {
+            self.has_work.notify_one();
+        }
+        Ok(Some(result))
+    }
+
+    /// Hands out no more records until the state was compared with the stored one, unless that is being read anyway.
+    pub fn check_again(&self) {
+        let state = &mut *self.state.lock();
+        state.is_unchecked = matches!(state.records, Ok(Some(_)));
+        self.has_work.notify_one();
+    }
+
+    pub(super) fn is_unchecked(&self) -> bool {
+        let state = self.state.lock();
+        state.is_unchecked && state.records.is_ok()
+    }
+
+    /// Lets waiting fetches try again.
+    pub(super) fn wake(&self) {
+        self.waiters.wake();
+    }
+
+    /// All changes that were made so far.
+    pub(super) fn storing(&self) -> Storing {
+        let state = self.state.lock();
+        let has_changes = matches!(&state.records, Ok(Some(records)) if records.has_changes());
+        // A share partition that has ended may have dropped changes, so only its error counts.
+        let write = if state.records.is_err() {
+            u64::MAX
+        } else {
+            state.writes + u64::from(has_changes)
+        };
+        let stored = self.stored.subscribe();
+        Storing { stored, write }
+    }
+
+    /// Ends this share partition. Requests that wait for it get the error.
+    pub(super) fn fail(&self, error: ShareError) {
+        self.state.lock().records = Err(error.clone());
+        self.stored.send_modify(|stored| *stored = Err(error));
+        self.has_work.notify_one();
+        self.wake();
+    }
+
+    /// The task of this share partition. It returns when the share partition has ended.
+    pub(super) async fn serve(&self, sharing: &Sharing) {
+        if let Err(error) = self.try_to_serve(sharing).await {
+            self.fail(for_clients(error));
+        }
+    }
+
+    /// Reads the state, and returns its start offset and epoch as they are stored now.
+    async fn load(&self, sharing: &Sharing) -> Result<(Offset, i32), ShareError> {
+        let stored = sharing
+            .states
+            .ask(&self.key, StateOperation::Read(self.leader_epoch))
+            .await?;
+        let reset_to = if stored.start_offset < 0 {
+            self.reset_offset(sharing).await?
+        } else {
+            0
+        };
+        let mut loaded = SharePartition::new(&stored, self.leader_epoch, reset_to);
+        let mut start = stored.start_offset;
+        // The offset at which a group begins is stored first. Otherwise a failure would skip records that were delivered.
+        if let Some(change) = loaded.take_changes() {
+            start = change.start_offset;
+            sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
+        }
+        if let Ok(records) = &mut self.state.lock().records {
+            *records = Some(loaded);
+        }
+        self.wake();
+        Ok((start, stored.state_epoch))
+    }
+
+    /// Fails if the stored start offset or state epoch is not the one that this share partition has left there.
+    async fn check(&self, sharing: &Sharing, expected: (Offset, i32)) -> Result<(), ShareError> {
+        let stored = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
+        if (stored.start_offset, stored.state_epoch) == expected {
+            Ok(())
+        } else {
+            Err(ErrorCode::FencedStateEpoch.into())
+        }
+    }
+
+    async fn try_to_serve(&self, sharing: &Sharing) -> Result<(), ShareError> {
+        let mut stored = self.load(sharing).await?;
+        let mut trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
+        loop {
+            match self.next_step(sharing) {
+                Step::Check => {
+                    self.check(sharing, stored).await?;
+                    self.state.lock().is_unchecked = false;
+                    self.wake();
+                }
+                Step::Write(change) => {
+                    if sharing.host.clock.uptime() > trusted_until {
+                        self.check(sharing, stored).await?;
+                    }
+                    stored = (change.start_offset, change.state_epoch);
+                    sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
+                    trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
+                    self.stored
+                        .send_modify(|stored| stored.iter_mut().for_each(|writes| *writes += 1));
+                }
+                Step::Wait(Some(until)) => {
+                    drop(timeout(sharing.host.clock.uptime().until(until), self.has_work.notified()).await)
+                }
+                Step::Wait(None) => self.has_work.notified().await,
+                Step::End => return Ok(()),
+            }
+        }
+    }
+
+    fn next_step(&self, sharing: &Sharing) -> Step {
+        let now = sharing.host.clock.uptime();
+        let is_due = self.state.lock().next_expiry.is_some_and(|due| due <= now);
+        if is_due {
+            let settings = sharing.settings(&self.key.group);
+            // If the share partition has ended, the rest of this function notices it.
+            let _ = self.change(|records| records.expire(now, &settings));
+            self.wake();
+        }
+        let state = &mut *self.state.lock();
+        let Ok(Some(records)) = &mut state.records else {
+            return Step::End;
+        };
+        if state.is_unchecked {
+            return Step::Check;
+        }
+        state.next_expiry = records.next_expiry();
+        if let Some(change) = records.take_changes() {
+            state.writes += 1;
+            return Step::Write(change);
+        }
+        if state.leases == 0 && state.next_expiry.is_none() {
+            state.records = Err(ErrorCode::UnknownTopicOrPartition.into());
+            return Step::End;
+        }
+        Step::Wait(state.next_expiry)
+    }
+
+    /// The offset at which a group without a stored one begins.
+    async fn reset_offset(&self, sharing: &Sharing) -> Result<Offset, ErrorCode> {
+        let replica = self.replica.clone();
+        let latest = |replica: &Partition| Ok(replica.latest(Upto::HighWatermark)?.offset);
+        match sharing.settings(&self.key.group).offset_reset {
+            OffsetReset::Earliest => Ok(replica.log_start()),
+            OffsetReset::Latest => latest(&replica),
+            OffsetReset::ByDuration(age) => {
+                let time = sharing.host.clock.now().saturating_sub(age).max(0);
+                let searching = system::spawn_blocking(move || {
+                    // Taken first, so that a record that arrives during the search is not skipped.
+                    let end = latest(&replica)?;
+                    Ok(replica
+                        .at_time(time, Upto::HighWatermark)?
+                        .map_or(end, |found| found.offset))
+                });
+                searching.await.unwrap_or(Err(ErrorCode::UnknownServerError))
+            }
+        }
+    }
+}
+
+/// Translates an error of the share coordinator to one that consumers know how to handle.
+fn for_clients(error: ShareError) -> ShareError {
+    let code = match error.code {
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable => {
+            ErrorCode::CoordinatorNotAvailable
+        }
+        ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch | ErrorCode::OffsetNotAvailable => {
+            ErrorCode::NotLeaderOrFollower
+        }
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::KafkaStorageError => error.code,
+        _ => ErrorCode::UnknownServerError,
+    };
+    ShareError { code, ..error }
+}

@@ -1,0 +1,226 @@
+//! Reads and writes the states of share partitions, at their coordinators on this broker or on others.
+
+use crate::coordinator::Host;
+use crate::coordinator::shares::ShareCoordinators;
+use crate::replication::partition::Upto;
+use compact_str::CompactString;
+use ottla_base::locks::Mutex;
+use ottla_base::system::Instant;
+use ottla_base::types::{ErrorCode, NodeId, Offset};
+use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, TOPIC, state_batches};
+use ottla_remote::peers::broker::RemoteBroker;
+use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_schema::{Message, Request};
+use ottla_schema::{
+    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
+    read_share_group_state_request as read, read_share_group_state_summary_request as summary,
+    write_share_group_state_request as write,
+};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+/// For this long, an operation is repeated if its coordinator is loading or moving.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+/// The first pause between two attempts. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// Time limit for one request to another broker.
+const PATIENCE: Duration = Duration::from_secs(6);
+/// Maximum number of connections to one broker. Each carries one request at a time.
+const CONNECTIONS: usize = 16;
+/// In ListOffsets, this timestamp asks for the high watermark.
+const LATEST: i64 = -1;
+
+/// The way to all share coordinators.
+pub struct StateClient {
+    host: Host,
+    here: Arc<ShareCoordinators>,
+    brokers: Mutex<HashMap<NodeId, Arc<Pool>>>,
+}
+
+/// The connections to one broker.
+struct Pool {
+    permits: Semaphore,
+    idle: Mutex<Vec<RemoteBroker>>,
+}
+
+/// Sends a request for one share partition, and returns the result for it. The five requests have the same shape.
+macro_rules! call {
+    ($client:ident, $broker:ident, $key:ident, $module:ident::$request:ident, $topic:ident, { $($field:ident: $value:expr),* }) => {{
+        let request = $module::$request {
+            group_id: $key.group.clone(),
+            topics: vec![$module::$topic {
+                topic_id: $key.topic_id,
+                partitions: vec![$module::PartitionData { partition: $key.partition, $($field: $value),* }],
+            }],
+        };
+        let results = $client.send($broker, $module::$request::LAST_VERSION, &request).await?.results;
+        let result = results.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ErrorCode::UnknownServerError)?;
+        check(result.error_code, &result.error_message)?;
+        result
+    }};
+}
+
+impl StateClient {
+    pub(super) fn new(host: Host, here: Arc<ShareCoordinators>) -> StateClient {
+        let brokers = Mutex::default();
+        StateClient { host, here, brokers }
+    }
+
+    /// Runs an operation at the coordinator of a share partition. Each operation may be repeated without harm.
+    pub async fn ask(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
+        let (until, mut pause) = (Instant::now() + RETRY_FOR, FIRST_PAUSE);
+        loop {
+            match self.ask_once(key, operation.clone()).await {
+                Err(error) if is_transient(error.code) && Instant::now() < until => sleep(pause).await,
+                result => return result,
+            }
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+
+    async fn ask_once(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
+        let image = self.host.published.image();
+        let Some(index) = self.here.partition_of(&image, key) else {
+            // Without the topic there are no states.
+            return match operation {
+                StateOperation::ReadSummary | StateOperation::Delete => Ok(ShareState::default()),
+                _ => Err(ErrorCode::CoordinatorNotAvailable.into()),
+            };
+        };
+        let leader = image
+            .topic(TOPIC)
+            .and_then(|topic| Some(topic.partition(index)?.leader));
+        match leader.filter(|leader| *leader >= 0) {
+            Some(leader) if leader == self.host.node_id => self.here.run(&image, key, operation).await,
+            Some(leader) => self.ask_remote(leader, key, operation).await,
+            None => Err(ErrorCode::CoordinatorNotAvailable.into()),
+        }
+    }
+
+    async fn ask_remote(
+        &self,
+        broker: NodeId,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        let mut state = ShareState::default();
+        match operation {
+            StateOperation::Initialize {
+                state_epoch,
+                start_offset,
+            } => {
+                call!(self, broker, key, initialize::InitializeShareGroupStateRequest, InitializeStateData, {
+                    state_epoch: state_epoch,
+                    start_offset: start_offset
+                });
+            }
+            StateOperation::Read(epoch) => {
+                let read =
+                    call!(self, broker, key, read::ReadShareGroupStateRequest, ReadStateData, { leader_epoch: epoch });
+                (state.state_epoch, state.start_offset) = (read.state_epoch, read.start_offset);
+                state.batches = state_batches!(read.state_batches => ottla_decisions::share::StateBatch);
+            }
+            StateOperation::Write(change) => {
+                call!(self, broker, key, write::WriteShareGroupStateRequest, WriteStateData, {
+                    state_epoch: change.state_epoch,
+                    leader_epoch: change.leader_epoch,
+                    start_offset: change.start_offset,
+                    delivery_complete_count: change.delivery_complete_count,
+                    state_batches: state_batches!(change.batches => write::StateBatch)
+                });
+            }
+            StateOperation::Delete => drop(call!(
+                self,
+                broker,
+                key,
+                delete::DeleteShareGroupStateRequest,
+                DeleteStateData,
+                {}
+            )),
+            StateOperation::ReadSummary => {
+                let read = call!(self, broker, key, summary::ReadShareGroupStateSummaryRequest, ReadStateSummaryData, { leader_epoch: 0 });
+                (state.state_epoch, state.leader_epoch) = (read.state_epoch, read.leader_epoch);
+                (state.start_offset, state.delivery_complete_count) = (read.start_offset, read.delivery_complete_count);
+            }
+        }
+        Ok(state)
+    }
+
+    /// The high watermark of a partition, from its leader. The lag of a share partition is measured against it.
+    pub async fn high_watermark(&self, key: &ShareKey) -> Result<Offset, ErrorCode> {
+        let image = self.host.published.image();
+        let topic = image
+            .topic_by_id(key.topic_id)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let leader = topic
+            .partition(key.partition)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?
+            .leader;
+        if leader == self.host.node_id {
+            let replica = self.host.replicas.find(&image, key.topic_id, key.partition)?;
+            return Ok(replica.latest(Upto::HighWatermark)?.offset);
+        }
+        let partition = ListOffsetsPartition {
+            partition_index: key.partition,
+            timestamp: LATEST,
+            ..Default::default()
+        };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![ListOffsetsTopic {
+                name: topic.name.clone(),
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        };
+        let answer = self
+            .send(leader, 7, &request)
+            .await
+            .map_err(|_| ErrorCode::LeaderNotAvailable)?;
+        let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or(ErrorCode::UnknownServerError)?;
+        check(found.error_code, &None).map_err(|error| error.code)?;
+        Ok(found.offset)
+    }
+
+    async fn send<Q: Request>(&self, broker: NodeId, version: i16, request: &Q) -> Result<Q::Answer, ErrorCode> {
+        let new_pool = || {
+            let (permits, idle) = (Semaphore::new(CONNECTIONS), Mutex::default());
+            Arc::new(Pool { permits, idle })
+        };
+        let pool = self.brokers.lock().entry(broker).or_insert_with(new_pool).clone();
+        let sending = async {
+            let _permit = pool.permits.acquire().await.ok()?;
+            let idle = pool.idle.lock().pop();
+            let client_id = || format!("broker-{}-share-state", self.host.node_id);
+            let mut connection = idle.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
+            let (image, config) = (self.host.published.image(), (self.host.config)());
+            let answer = connection.ask(&image, &config, |_| version, request).await;
+            pool.idle.lock().push(connection);
+            answer.ok()
+        };
+        timeout(PATIENCE, sending)
+            .await
+            .ok()
+            .flatten()
+            .ok_or(ErrorCode::CoordinatorNotAvailable)
+    }
+}
+
+fn check(code: i16, message: &Option<CompactString>) -> Result<(), ShareError> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(ShareError::new(code, message.as_deref().unwrap_or(code.text()))),
+    }
+}
+
+fn is_transient(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress
+    )
+}
