@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::cluster::brokers;
 use crate::history::History;
-use crate::topics::{ALL, INTERNAL, NUMBERS};
+use crate::topics::{ALL, INTERNAL, NUMBERS, Partition};
 use ottla_base::system::simulated::chance;
 use ottla_schema::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -53,7 +53,13 @@ impl Admin {
         let Some(last) = self.history.last_acknowledged(partition) else {
             return;
         };
-        let offset = chance::below(last as u64 + 2) as i64;
+        // Often close to the end, where a replica that is away may have other records.
+        let reach = if chance::once_in(2) { last } else { last.min(10) };
+        self.delete_below(partition, last + 1 - chance::below(reach as u64 + 2) as i64)
+            .await;
+    }
+
+    pub async fn delete_below(&mut self, partition: Partition, offset: i64) {
         self.history.delete_below(partition, offset);
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {

@@ -4,6 +4,7 @@ use crate::cluster::{PORT, brokers};
 use ottla_base::config::voters::Address;
 use ottla_base::system::simulated::chance;
 use ottla_base::tls::Security;
+use ottla_base::types::Uuid;
 use ottla_remote::peers::connection::Connection;
 use ottla_schema::Message;
 use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
@@ -95,7 +96,18 @@ impl Client {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        self.ask(Self::anybody(), &request, 9).await
+        self.ask(Self::anybody(), &request, 12).await
+    }
+
+    /// The id of the topic; repeats the request until a broker knows it.
+    pub async fn topic_id(&mut self) -> Uuid {
+        loop {
+            let topics = self.metadata().await.map(|metadata| metadata.topics);
+            match topics.iter().flatten().find(|topic| topic.error_code == 0) {
+                Some(topic) => return topic.topic_id,
+                None => sleep(Duration::from_millis(100)).await,
+            }
+        }
     }
 
     /// Leader of a partition according to the cached metadata, which is requested if needed.

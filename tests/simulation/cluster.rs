@@ -85,6 +85,11 @@ const SETTINGS: &[(&str, &str)] = &[
     ("replica.lag.time.max.ms", "3000"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
+    ("share.coordinator.state.topic.prune.interval.ms", "7000"),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "20"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.initialize.retry.interval.ms", "3000"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("log.retention.ms", "-1"),
     ("log.retention.check.interval.ms", "2000"),
@@ -128,6 +133,8 @@ const OF_ONE: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
 ];
 
 /// All nodes of the simulated cluster.
@@ -188,7 +195,19 @@ fn format(node: HostId, dirs: &[PathBuf], is_new: bool) {
     let lines: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let file = format!("{node}.properties");
     std::fs::write(&file, lines.join("\n")).expect("a file");
-    let words = ["ottla", "storage", "format", "-t", CLUSTER_ID, "-g", "-c", &file].map(String::from);
+    let words = [
+        "ottla",
+        "storage",
+        "format",
+        "-t",
+        CLUSTER_ID,
+        "-g",
+        "-c",
+        &file,
+        "-f",
+        "share.version=1",
+    ]
+    .map(String::from);
     let words = words.into_iter().chain(controllers::format_options(node, is_new));
     // The output is not needed. If formatting failed, the node does not start.
     let _ = cli::parse(words.map(Into::into));

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 // Resource types.
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
+pub const GROUP: i8 = 32;
 
 /// Sets one config, and retries until the cluster has accepted it.
 pub async fn set_config(resource_type: i8, resource_name: &str, name: &str, value: &str) {

@@ -9,6 +9,7 @@ use ottla_base::record::batch::batches;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk};
+use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -33,6 +34,10 @@ pub enum Damage {
     OldPartitions,
     /// Restores the whole folder from such a copy.
     OldFolder,
+    /// The same, but as rsync does it: files that are equal to their copy stay untouched.
+    OldFolderInPlace,
+    /// Removes the first segment of some partitions that have several.
+    MissingFirstSegment,
     /// Replaces the disk with an empty one and formats it again.
     EmptyDisk,
     /// The same, but with the directory id of the old disk.
@@ -47,9 +52,14 @@ pub enum Damage {
     FlippedEpoch,
     /// Removes the files that say which topic id a partition belongs to.
     NoTopicIds,
+    /// Removes or empties some of the checkpoint files and hidden files of the log dir, or restores them from a copy.
+    WrongCheckpoints,
+    /// Removes the folders of some partitions, and leaves a log start offset for them in the checkpoint file, like that of
+    /// an earlier topic with the same name.
+    ForeignLogStarts,
 }
 
-const ALL: [Damage; 9] = [
+const ALL: [Damage; 13] = [
     Damage::MissingLogs,
     Damage::MissingFiles,
     Damage::EmptyFiles,
@@ -57,8 +67,12 @@ const ALL: [Damage; 9] = [
     Damage::MissingPartitions,
     Damage::OldPartitions,
     Damage::OldFolder,
+    Damage::OldFolderInPlace,
+    Damage::MissingFirstSegment,
     Damage::EmptyDisk,
     Damage::NoTopicIds,
+    Damage::WrongCheckpoints,
+    Damage::ForeignLogStarts,
 ];
 
 impl Damage {
@@ -98,7 +112,13 @@ impl Damage {
                 log_dirs::empty(&folder)?;
                 copy_folder(&copy, &folder)?;
             }
-            Damage::OldFolder => {}
+            Damage::OldFolderInPlace if copy.join("meta.properties").exists() => restore_changed(&copy, &folder)?,
+            Damage::OldFolder | Damage::OldFolderInPlace => {}
+            Damage::WrongCheckpoints => damage_checkpoints(&folder, &copy)?,
+            Damage::ForeignLogStarts => {
+                hit.iter().try_for_each(fs::remove_dir_all)?;
+                invent_log_starts(&folder, hit.iter().copied().map(name))?;
+            }
             _ => {
                 for partition in &hit {
                     self.hit(partition, &copy)?;
@@ -122,6 +142,11 @@ impl Damage {
                 }
                 return Ok(());
             }
+            Damage::MissingFirstSegment => {
+                let mut logs = sorted(partition)?;
+                logs.retain(|file| file.extension().is_some_and(|kind| kind == "log"));
+                return logs.iter().rev().skip(1).next_back().map_or(Ok(()), fs::remove_file);
+            }
             _ => {}
         }
         for file in sorted(partition)? {
@@ -143,6 +168,35 @@ impl Damage {
         }
         Ok(())
     }
+}
+
+fn damage_checkpoints(folder: &Path, copy: &Path) -> io::Result<()> {
+    let is_checkpoint = |path: &PathBuf| path.is_file() && !path.ends_with("meta.properties");
+    for file in sorted(folder)?.into_iter().filter(is_checkpoint) {
+        let older = copy.join(file.file_name().unwrap_or_default());
+        match chance::below(5) {
+            0 => fs::remove_file(file)?,
+            1 => cut(&file, 0)?,
+            2 if older.exists() => drop(fs::copy(older, file)?),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Gives these partitions random entries in the checkpoint of log start offsets, and keeps the other entries.
+fn invent_log_starts(folder: &Path, partitions: impl Iterator<Item = String>) -> io::Result<()> {
+    let file = folder.join("log-start-offset-checkpoint");
+    let text = fs::read_to_string(&file).unwrap_or_default();
+    let entries = text.lines().skip(2).filter_map(|line| line.rsplit_once(' '));
+    let mut starts: BTreeMap<String, String> = entries.map(|(key, start)| (key.into(), start.into())).collect();
+    for partition in partitions {
+        if let Some((topic, index)) = partition.rsplit_once('-') {
+            starts.insert(format!("{topic} {index}"), chance::below(100).to_string());
+        }
+    }
+    let lines = starts.iter().map(|(key, start)| format!("{key} {start}\n"));
+    fs::write(file, format!("0\n{}\n{}", starts.len(), String::from_iter(lines)))
 }
 
 /// Reverts one page to its last flushed state, as a power failure can do: the page in which the flushed part of a
@@ -271,6 +325,31 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
             copy_folder(&path, &target)?
         } else {
             fs::copy(&path, &target).map(drop)?
+        }
+    }
+    Ok(())
+}
+
+/// Makes a folder equal to its copy. Changed files are replaced by new ones.
+fn restore_changed(copy: &Path, folder: &Path) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    for path in sorted(folder)? {
+        if !copy.join(path.file_name().unwrap_or_default()).exists() {
+            if path.is_dir() {
+                fs::remove_dir_all(path)?
+            } else {
+                fs::remove_file(path)?
+            }
+        }
+    }
+    for path in sorted(copy)? {
+        let target = folder.join(path.file_name().unwrap_or_default());
+        if path.is_dir() {
+            restore_changed(&path, &target)?;
+        } else if fs::read(&target).ok() != Some(fs::read(&path)?) {
+            let new = folder.join(".restoring");
+            fs::copy(&path, &new)?;
+            fs::rename(new, target)?;
         }
     }
     Ok(())

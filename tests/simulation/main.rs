@@ -23,6 +23,7 @@ mod history;
 mod late;
 mod log_dirs;
 mod movers;
+mod queues;
 mod quorum_checks;
 mod randomness;
 mod readers;

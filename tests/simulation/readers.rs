@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::cluster::losses;
 use crate::history::History;
 use crate::topics::Partition;
-use ottla_base::record::batch::batches;
+use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::EndMarker;
 use ottla_base::types::Uuid;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -136,19 +136,31 @@ fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, Str
         if batch.header.is_transactional() && open.contains(&batch.header.producer_id) {
             continue;
         }
-        let read = batch.for_each_record(1 << 20, |record| {
-            let value = record.value.unwrap_or_default();
-            found.push((record.offset, String::from_utf8_lossy(value).into_owned()));
-            true
-        });
-        assert!(
-            read.is_ok(),
-            "a batch that cannot be read at {}",
-            batch.header.base_offset
-        );
+        found.extend(values_of(&batch));
     }
     found.retain(|(offset, _)| *offset >= from);
     (found, next)
+}
+
+/// The values of all records except control records, by offset.
+pub fn values(records: &Option<Records>) -> BTreeMap<i64, String> {
+    let Some(Records::Bytes(bytes)) = records else {
+        return BTreeMap::new();
+    };
+    let of_clients = batches(bytes).filter(|batch| !batch.header.is_control());
+    of_clients.flat_map(|batch| values_of(&batch)).collect()
+}
+
+fn values_of(batch: &Batch<'_>) -> Vec<(i64, String)> {
+    let mut found = Vec::new();
+    let read = batch.for_each_record(1 << 20, |record| {
+        let value = record.value.unwrap_or_default();
+        found.push((record.offset, String::from_utf8_lossy(value).into_owned()));
+        true
+    });
+    let at = batch.header.base_offset;
+    assert!(read.is_ok(), "a batch that cannot be read at {at}");
+    found
 }
 
 /// Reads a partition again and again from its beginning.

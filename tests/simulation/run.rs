@@ -10,6 +10,8 @@ use crate::faults::Faults;
 use crate::history::History;
 use crate::log_dirs;
 use crate::movers::Mover;
+use crate::queues;
+use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
@@ -207,6 +209,12 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     }
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
+    let (leave, leaving) = watch::channel(false);
+    let queue = if Focus::of_this_run() == Focus::Partitions && chance::once_in(2) {
+        Some(clients.start_queue(&history, &stopping, leaving).await)
+    } else {
+        None
+    };
     // Runs on the clients' host, so that it survives faults until it is aborted.
     let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
@@ -233,6 +241,10 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     if !judge(&history, &transactions).await {
         return;
     }
+    if let Some(queue) = &queue {
+        judge_queue(queue, &history).await;
+    }
+    leave.send_replace(true);
     for node in brokers().iter().filter(|_| log_dirs::are_several()) {
         let mut mover = Mover::new(history.clone());
         if timeout(PATIENCE, mover.await_moves(*node)).await.is_err() {
@@ -245,7 +257,16 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
         cluster.stop(*node).await;
     }
     if !is_alone() {
-        compare(&history);
+        compare(&history, queue.is_some());
+    }
+}
+
+/// Lets the share group consume the rest of its partitions, and checks that it has forgotten no record.
+async fn judge_queue(queue: &Queue, history: &History) {
+    for partition in queues::TOPICS.map(|topic| topic.partition(0)) {
+        if timeout(2 * PATIENCE, queue.drain(partition)).await.is_err() {
+            history.waited_for(format_args!("the share group does not reach the end of {partition}"));
+        }
     }
 }
 
@@ -298,6 +319,14 @@ impl Clients {
             };
             clients.add(writer.name.clone(), writer.run(stopping.clone()));
         }
+        if Focus::of_this_run() == Focus::Partitions {
+            let writer = Writer {
+                name: "hasty".into(),
+                partition: NUMBERS.partition(1),
+                history: history.clone(),
+            };
+            clients.add(writer.name.clone(), writer.run_hastily(stopping.clone()));
+        }
         for number in (0..GROUPS).take(most) {
             let committer = Committer {
                 group: format!("g{number}"),
@@ -322,6 +351,25 @@ impl Clients {
             clients.add("mover".into(), Mover::new(history.clone()).run(stopping.clone()));
         }
         clients
+    }
+
+    /// Starts two share consumers for each partition of the group. Its member stays until `leaving` changes.
+    async fn start_queue(
+        &mut self,
+        history: &Arc<History>,
+        stopping: &watch::Receiver<bool>,
+        leaving: watch::Receiver<bool>,
+    ) -> Arc<Queue> {
+        let own = hosts::current().expect("the host of the clients");
+        let queue = Queue::configure(history.clone()).await;
+        tokio::spawn(own.own(queue.clone().stay_member(leaving)));
+        for partition in queues::TOPICS.map(|topic| topic.partition(0)) {
+            for number in 0..2 {
+                let consumer = queue.clone().consume(partition, stopping.clone());
+                self.add(format!("share consumer {number} of {partition}"), consumer);
+            }
+        }
+        queue
     }
 
     fn add(&mut self, name: String, client: impl Future<Output = ()> + Send + 'static) {
@@ -416,12 +464,13 @@ async fn write_back(cluster: Arc<Cluster>) {
 }
 
 /// Checks that all replicas have the same records.
-fn compare(history: &History) {
+fn compare(history: &History, has_queue: bool) {
     for partition in all_partitions() {
         let is_compacted = partition.topic.loses_nothing();
         replicas::compare(&partition.to_string(), is_compacted, history);
     }
-    for topic in topics::INTERNAL {
+    let exists = |topic: &&str| has_queue || *topic != topics::SHARE_STATES;
+    for topic in topics::INTERNAL.into_iter().filter(exists) {
         for index in 0..2 {
             replicas::compare(&format!("{topic}-{index}"), true, history);
         }

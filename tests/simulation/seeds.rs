@@ -36,7 +36,9 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 8] = [
+const RULES_OF_STORIES: [(&str, &str); 10] = [
+    ("DropUnconfirmed", "diverged-and-trimmed"),
+    ("HideLostStart", "last-leader-lacks-start"),
     ("HoldUntilChecked", "marker-lost-everywhere"),
     ("RememberCommitted", "shortened-metadata-log"),
     ("DiscardUnsent", "late-forwarded-request"),

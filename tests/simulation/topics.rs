@@ -100,7 +100,9 @@ pub static LONG: Topic = Topic {
 pub static ALL: [&Topic; 4] = [&NUMBERS, &LATEST, &PARTS, &BRIEF];
 
 /// Internal topics, which the brokers create.
-pub const INTERNAL: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+pub const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", SHARE_STATES];
+/// Exists only in runs with a share group.
+pub const SHARE_STATES: &str = "__share_group_state";
 
 /// A partition of one of these topics.
 #[derive(Clone, Copy, Debug)]

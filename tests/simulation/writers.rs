@@ -141,6 +141,32 @@ impl Writer {
         }
     }
 
+    /// Writes bursts of records with `acks=1`, until it is told to stop. So leaders often die with uncommitted records.
+    pub async fn run_hastily(self, stop: watch::Receiver<bool>) {
+        while !*stop.borrow() {
+            let sizes = Vec::from_iter((0..chance::below(8)).map(|_| 1 + chance::below(4) as usize));
+            self.write_hastily(&sizes).await;
+            sleep(Duration::from_millis(chance::below(4_000))).await;
+        }
+    }
+
+    /// Sends a batch of each size once, with `acks=1`. The records may be lost.
+    pub async fn write_hastily(&self, sizes: &[usize]) {
+        let mut client = Client::new(&self.name, self.partition.topic.name);
+        let leader = client.leader(self.partition.index).await;
+        for size in sizes {
+            let values = Vec::from_iter((0..*size).map(|_| format!("{} {}", self.name, self.history.writers())));
+            let batch = batch(BatchSpec::default(), &values, None);
+            let request = ProduceRequest {
+                acks: 1,
+                ..request((self.partition, &batch), None)
+            };
+            if client.ask::<_, ProduceResponse>(leader, &request, 12).await.is_err() {
+                return;
+            }
+        }
+    }
+
     async fn write_next(&self, client: &mut Client, sequence: &mut Sequence) {
         let next = sequence.next;
         let values: Vec<String> = (next..next + 1 + chance::below(4) as i32)
@@ -200,14 +226,20 @@ impl Writer {
 pub async fn produced(
     client: &mut Client,
     leader: i32,
-    (partition, batch): (Partition, &Bytes),
+    batch: (Partition, &Bytes),
     transactional_id: Option<&str>,
 ) -> Option<PartitionProduceResponse> {
+    let answer: ProduceResponse = client.ask(leader, &request(batch, transactional_id), 12).await.ok()?;
+    let topic = answer.responses.into_iter().next()?;
+    topic.partition_responses.into_iter().next()
+}
+
+fn request((partition, batch): (Partition, &Bytes), transactional_id: Option<&str>) -> ProduceRequest {
     let data = PartitionProduceData {
         index: partition.index,
         records: Some(Records::Bytes(batch.clone())),
     };
-    let request = ProduceRequest {
+    ProduceRequest {
         transactional_id: transactional_id.map(Into::into),
         acks: -1,
         timeout_ms: 3_000,
@@ -216,8 +248,5 @@ pub async fn produced(
             partition_data: vec![data],
             ..Default::default()
         }],
-    };
-    let answer: ProduceResponse = client.ask(leader, &request, 12).await.ok()?;
-    let topic = answer.responses.into_iter().next()?;
-    topic.partition_responses.into_iter().next()
+    }
 }

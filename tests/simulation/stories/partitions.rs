@@ -1,8 +1,10 @@
 //! Stories about the replicas of ordinary partitions.
 
+use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
 use crate::cluster::CONTROLLER;
+use crate::configs::{TOPIC, set_config};
 use crate::damage::{
     Damage, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes, take_copy,
 };
@@ -30,7 +32,18 @@ pub const ALL: &[Story] = &[
     story("empty-topic-created-again", CLUSTER, |stage| {
         Box::pin(topic_created_again(stage, 0))
     }),
-    story("old-copy", CLUSTER, |stage| Box::pin(old_copy(stage))),
+    story("old-copy", CLUSTER, |stage| {
+        Box::pin(old_copy(stage, Damage::OldFolder))
+    }),
+    story("old-copy-in-place", CLUSTER, |stage| {
+        Box::pin(old_copy(stage, Damage::OldFolderInPlace))
+    }),
+    story("last-leader-lacks-start", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks_start(stage))
+    }),
+    story("diverged-and-trimmed", CLUSTER, |stage| {
+        Box::pin(diverged_and_trimmed(stage))
+    }),
     story("largest-batch", CLUSTER, |stage| Box::pin(largest_batch(stage))),
     story("missing-log-dir", TWO_LOG_DIRS, |stage| {
         Box::pin(missing_log_dir(stage, false))
@@ -193,7 +206,7 @@ async fn topic_created_again(stage: &Stage, records: usize) {
 
 /// All brokers stop one after the other. The last one was the only in-sync replica, and is started first, with old
 /// files that were copied while it ran.
-async fn old_copy(stage: &Stage) {
+async fn old_copy(stage: &Stage, damage: Damage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;
     stage.write(partition, 10).await;
@@ -202,12 +215,46 @@ async fn old_copy(stage: &Stage) {
     stage.cluster.stop(1).await;
     stage.cluster.stop(2).await;
     stage.cluster.kill(3).await;
-    stage.damage(Damage::OldFolder, 3, "");
+    stage.damage(damage, 3, "");
     stage.cluster.start(3);
     sleep(Duration::from_secs(5)).await;
     stage.cluster.start(1);
     stage.cluster.start(2);
     stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// With `min.insync.replicas` 1, only the broker that stopped last can be elected. It has lost its first segment.
+async fn last_leader_lacks_start(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    stage.write_sized(partition, 10, 4_000, PATIENCE).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::MissingFirstSegment, 3, "numbers-0");
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// A leader dies with records that only it has. Before it returns, its successor deletes the records up to an offset among
+/// them, in the middle of one of its own batches.
+async fn diverged_and_trimmed(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(3).await;
+    net::cut(1, 3);
+    net::cut(2, 3);
+    sleep(Duration::from_secs(1)).await;
+    stage.writer(partition).write_hastily(&[1; 8]).await;
+    stage.cluster.kill(3).await;
+    net::mend_all();
+    sleep(Duration::from_secs(5)).await;
+    stage.writer(partition).write_hastily(&[10]).await;
+    stage.write(partition, 3).await;
+    Admin::new(stage.history.clone()).delete_below(partition, 5).await;
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
     stage.judge(partition).await;
 }
 

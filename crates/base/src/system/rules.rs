@@ -33,6 +33,10 @@ pub enum Rule {
     CopyCompacted,
     /// A replica with an empty log counts as in sync only if the log begins where the leader's does.
     CheckEmptyLogs,
+    /// A follower drops uncommitted records that cannot be compared with the leader's, because that has deleted its own.
+    DropUnconfirmed,
+    /// A leader that has lost the beginning of its log does not make its followers delete theirs.
+    HideLostStart,
     /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
     HoldUntilChecked,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
