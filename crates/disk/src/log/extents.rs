@@ -20,7 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-const NAME: &str = ".ottla_extents";
+pub(super) const NAME: &str = ".ottla_extents";
 
 /// The least that a log contained when its broker process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

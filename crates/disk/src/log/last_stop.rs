@@ -7,8 +7,10 @@
 //! file.
 //!
 //! A folder that was copied from a running broker and restored later must not pass for the original, because its
-//! records are old. So the file also holds the inode and the change time of the lock file, which no copy shares.
+//! records are old. So the file also holds the inode and the change time of the lock file, which no copy shares. Tools like
+//! rsync skip that file because it is equal, so the extents file is checked, too.
 
+use crate::log::extents;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync_folder};
 use ottla_base::system;
 use ottla_base::types::Uuid;
@@ -48,7 +50,7 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     let known_here = running.is_some();
     let running = running.unwrap_or_default();
     let (origin, incarnations) = running.split_once('\n').unwrap_or_default();
-    let is_same_mount = origin_of(folder).is_some_and(|own| own == origin);
+    let is_same_mount = origin_of(folder).is_some_and(|own| own == origin) && !has_copied_extents(folder);
     // A clean shutdown has flushed everything, so nothing is lost then either. The ids are still needed: if the broker
     // is killed before it registers again, the controller still knows one of them.
     let is_intact = is_same_mount || clean.is_some();
@@ -62,14 +64,21 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     })
 }
 
-/// Identifies the mount and the lock file of this folder. The lock file is created at the start and never written to,
+/// Identifies the mount, the extents file and the lock file of this folder. The lock file is created at the start and never written to,
 /// so its inode and change time differ only if the folder was restored from a copy.
 fn origin_of(folder: &Path) -> Option<String> {
     let mount = system::mount_id(folder)?;
     let lock = std::fs::metadata(folder.join(LOCK)).ok();
     // The widths are fixed, because the length of the file must be the same in every run of a simulation.
     let lock = lock.map(|lock| format!("{:020}.{}.{:09}", lock.ino(), lock.ctime(), lock.ctime_nsec()));
-    Some(format!("{mount} {}", lock.unwrap_or_default()))
+    let extents = std::fs::metadata(folder.join(extents::NAME)).map_or(0, |file| file.ino());
+    Some(format!("{mount} {} {extents:020}", lock.unwrap_or_default()))
+}
+
+/// Whether the extents file was overwritten by a tool that preserves times. The broker's own writes set both times alike.
+fn has_copied_extents(folder: &Path) -> bool {
+    let file = std::fs::metadata(folder.join(extents::NAME));
+    file.is_ok_and(|file| (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec()))
 }
 
 /// Removes the marker of a clean shutdown, and flushes the removal. If the marker came back after a power failure, the
@@ -172,6 +181,24 @@ mod tests {
             "restored over the files that were there"
         );
         assert!(read(folder).unwrap().known_here);
+    }
+
+    #[test]
+    fn a_folder_whose_changed_files_were_restored_does_not_count_as_intact() {
+        let folder = TestFolder::make();
+        let (folder, extents) = (folder.path(), folder.path().join(extents::NAME));
+        let replace_it = || replace(&extents, b"old", false).unwrap();
+        let overwrite_it = || {
+            let file = std::fs::File::create(&extents).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        };
+        for restore in [&replace_it as &dyn Fn(), &overwrite_it] {
+            std::fs::write(&extents, "new").unwrap();
+            write_running(folder, &[], Uuid::ONE).unwrap();
+            assert_eq!(read(folder).unwrap().is_same_mount, system::mount_id(folder).is_some());
+            restore();
+            assert_eq!(read(folder).unwrap().intact, []);
+        }
     }
 
     #[test]
