@@ -233,6 +233,7 @@ impl Followed {
         let diverging = Diverging {
             epoch: answer.diverging_epoch.epoch,
             end: answer.diverging_epoch.end_offset,
+            log_start: answer.log_start_offset,
         };
         match ErrorCode::from_code(answer.error_code) {
             _ if !is_current => Meaning::Outdated,
@@ -364,7 +365,11 @@ mod tests {
             },
             ..answer.clone()
         };
-        let cut = Diverging { epoch: 3, end: 7 };
+        let cut = Diverging {
+            epoch: 3,
+            end: 7,
+            log_start: 2,
+        };
         let later = Asked {
             leader_epoch: EPOCH + 1,
             ..asked(10)

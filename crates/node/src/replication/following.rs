@@ -12,7 +12,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use ottla_disk::log::Missed;
+use ottla_disk::log::{Log, Missed};
 use std::sync::atomic::Ordering;
 use tracing::warn;
 
@@ -49,6 +49,8 @@ pub struct Fetched {
 pub struct Diverging {
     pub epoch: LeaderEpoch,
     pub end: Offset,
+    /// The leader's log start offset. It has forgotten the epochs before it.
+    pub log_start: Offset,
 }
 
 impl Partition {
@@ -62,6 +64,11 @@ impl Partition {
         let mut seen = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
+            // The leader sees no divergence if this log ends exactly where its own begins.
+            let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
+            if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), fetched.log_start) {
+                may_take_long(|| self.begin_anew(log, epoch, fetched.log_start, now))?;
+            }
             if self.must_copy_anew(held, fetched, now)? {
                 warn!(
                     "{}-{}: the leader has compacted records that this replica never got; it is copied again",
@@ -131,6 +138,9 @@ impl Partition {
             let own = log.epoch_end_offset(theirs.epoch);
             // The end of the log is the upper limit, because a truncation cannot add records.
             let at = parting(own, theirs).min(log.end_offset());
+            if is_beyond_comparison(log, at, theirs.log_start) {
+                return self.begin_anew(log, epoch, at, now);
+            }
             log.truncate_to(at, now)
         })
     }
@@ -159,11 +169,14 @@ impl Partition {
 
     /// Removes all records, because the leader's log begins after the end of this one.
     pub(crate) fn start_over(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |held| {
-            held.log.truncate_fully_and_start_at(offset, now)?;
-            self.start_checked_in.store(epoch, Ordering::Relaxed);
-            Ok(())
-        })
+        self.change(epoch, now, |held| self.begin_anew(&held.log, epoch, offset, now))
+    }
+
+    /// Removes all records and all state of producers. `start` is the leader's log start offset.
+    fn begin_anew(&self, log: &Log, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<(), Rejection> {
+        log.truncate_fully_and_start_at(start, now)?;
+        self.start_checked_in.store(epoch, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Lets an empty log begin where the leader's does.
@@ -252,6 +265,12 @@ fn must_wait(held: &Held) -> bool {
     held.may_be_elected && log.doubtful_from().is_some_and(|from| from < log.end_offset())
 }
 
+/// Whether a log that is kept up to `end` has uncommitted records, and the leader has deleted all that they could be compared
+/// with. They may have diverged, and would leave wrong sequence numbers and open transactions behind.
+fn is_beyond_comparison(log: &Log, end: Offset, leaders_start: Offset) -> bool {
+    end == leaders_start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
+}
+
 /// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the
 /// leader's, with its end offset.
 fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
@@ -275,7 +294,7 @@ mod tests {
     use ottla_base::types::{NodeId, Uuid};
     use ottla_decisions::metadata;
     use ottla_decisions::metadata::directory;
-    use ottla_disk::log::{Log, LogLocation, LogSettings};
+    use ottla_disk::log::{LogLocation, LogSettings};
     use std::sync::Arc;
 
     const OWN: NodeId = 1;
@@ -395,6 +414,49 @@ mod tests {
     }
 
     #[test]
+    fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_behind() {
+        for own_end in [3, 5] {
+            let folder = Scratch::make().unwrap();
+            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+            let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
+            for offset in 0..own_end {
+                let mut batch = BatchBuilder::new(BatchSpec {
+                    base_offset: offset,
+                    producer_id: 7,
+                    producer_epoch: 0,
+                    base_sequence: offset as i32,
+                    transactional: true,
+                    ..BatchSpec::default()
+                });
+                batch.push(0, None, Some(b"value"), &[]);
+                log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+            }
+            let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+            let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+            partition.follow_metadata(&metadata::Partition {
+                leader: LEADER,
+                leader_epoch: 1,
+                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+            });
+            let (epoch, end, log_start) = (0, 3, 3);
+            if own_end > end {
+                partition
+                    .cut_diverging(1, Diverging { epoch, end, log_start }, 0)
+                    .unwrap();
+            } else {
+                let nothing_new = Fetched {
+                    records: Bytes::new(),
+                    high_watermark: end,
+                    log_start,
+                };
+                partition.append_fetched(1, &nothing_new, 0).unwrap();
+            }
+            assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
+            assert_eq!(log.ongoing_transactions(), [], "{own_end}");
+        }
+    }
+
+    #[test]
     fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
         for (case, own, theirs, expected) in [
             ("the leader has less of it", Some((3, 20)), (3, 15), 15),
@@ -405,6 +467,7 @@ mod tests {
             let theirs = Diverging {
                 epoch: theirs.0,
                 end: theirs.1,
+                log_start: 0,
             };
             assert_eq!(parting(own, theirs), expected, "{case}");
         }

@@ -418,6 +418,13 @@ impl Partition {
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
         let mut answer = offsets_of(&log);
+        if let Some(from) = log
+            .doubtful_from()
+            .filter(|_| reading.follower.is_some() && holds(Rule::HideLostStart))
+        {
+            // This log may begin later only because it has lost segments. Followers must keep theirs.
+            answer.log_start_offset = answer.log_start_offset.min(from);
+        }
         if let Some(diverging) = divergence(&log, wanted)? {
             answer.diverging_epoch = diverging;
             return Ok(answer);
