@@ -234,6 +234,9 @@ mod tests {
             ("2001:db8::/32", allow, "2001:db8:ffff::1", true),
             ("2001:db8::/32", allow, "2001:db9::1", false),
             ("[::1]/128", deny, "::1", true),
+            ("::00001/128", deny, "::1", true),
+            ("::0.0.0.01/128", deny, "::1", true),
+            ("::/-0", deny, "::1", true),
         ] {
             let acl = Acl {
                 resource_type: ResourceType::Topic.code(),

@@ -23,7 +23,9 @@ impl Subnet {
             (IpAddr::V4(ipv4(address)?), Ipv4Addr::BITS)
         };
         let is_plain = address.is_ipv6() || is_decimal(prefix, 2);
-        let prefix = prefix.parse().ok().filter(|prefix| is_plain && *prefix <= bits)?;
+        let prefix = u32::try_from(prefix.parse::<i32>().ok()?)
+            .ok()
+            .filter(|prefix| is_plain && *prefix <= bits)?;
         Some(Subnet { address, prefix })
     }
 
@@ -49,8 +51,23 @@ fn ipv4(text: &str) -> Option<Ipv4Addr> {
 /// notation is refused: no client would match it, because such clients count as IPv4.
 fn ipv6(text: &str) -> Option<Ipv6Addr> {
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
-    let address: Ipv6Addr = bare.unwrap_or(text).split('%').next()?.parse().ok()?;
+    let groups = bare
+        .unwrap_or(text)
+        .split('%')
+        .next()?
+        .split(':')
+        .map(without_leading_zeros);
+    let address: Ipv6Addr = groups.collect::<Option<Vec<_>>>()?.join(":").parse().ok()?;
     address.to_ipv4_mapped().is_none().then_some(address)
+}
+
+/// One part of an IPv6 address in the notation of the standard library.
+fn without_leading_zeros(group: &str) -> Option<String> {
+    match group.trim_start_matches('0') {
+        _ if group.contains('.') => ipv4(group).map(|address| address.to_string()),
+        "" if !group.is_empty() => Some("0".to_owned()),
+        digits => Some(digits.to_owned()),
+    }
 }
 
 fn is_decimal(text: &str, most_digits: usize) -> bool {
