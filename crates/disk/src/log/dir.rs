@@ -82,8 +82,12 @@ impl Dir {
         };
         spread_folders(path);
         let meta = meta_properties::read(path)?;
-        let last_stop = last_stop::read(path)?;
+        let mut last_stop = last_stop::read(path)?;
         let extents = Extents::open(path, last_stop.is_same_mount)?;
+        if !last_stop.clean && !extents.is_intact() {
+            // Without the extents, missing records would go unnoticed.
+            last_stop.intact.clear();
+        }
         Ok(Some(Dir {
             why_unusable: None,
             path: path.to_path_buf(),

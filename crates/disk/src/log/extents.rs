@@ -94,6 +94,10 @@ impl Extents {
         for _ in 0..parts {
             state.show_next(&file)?;
         }
+        if parts == 0 {
+            // The next start takes an empty file for a damaged one. If the disk is full, `claim` tries again.
+            let _ = state.grow(&file);
+        }
         Ok(Extents {
             file: Some(file),
             is_intact: is_intact && parts > 0,
@@ -148,7 +152,7 @@ impl Extents {
     /// The logs that had records when the last process ended but were not found at this start.
     pub fn unclaimed(&self) -> Vec<(Uuid, PartitionId)> {
         let state = self.state.lock();
-        let had_records = |row: &Row| row.extent().is_some_and(|extent| extent.bytes > 0);
+        let had_records = |row: &Row| row.extent().is_some_and(|extent| extent.end > 0);
         let unclaimed = state.found.iter().filter(|(_, row)| had_records(row));
         unclaimed.map(|(key, _)| *key).collect()
     }
@@ -337,7 +341,8 @@ mod tests {
         let length = std::fs::metadata(folder.path().join(NAME)).unwrap().len();
         assert_eq!(length, BYTES_AT_ONCE as u64);
         let kept = extents.claim(ID, 0).unwrap();
-        kept.tell(extent(1, 1));
+        // All its records have expired, but its end offset must not be lost.
+        kept.tell(extent(0, 1));
         drop((kept, extents));
         let next = Extents::open(folder.path(), true).unwrap();
         assert_eq!(next.unclaimed(), [(ID, 0)], "its folder is gone");

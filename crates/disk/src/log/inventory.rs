@@ -102,13 +102,15 @@ impl Inventory {
             leftovers.any |= [folder::DELETED, folder::CLEANED, folder::SWAP]
                 .iter()
                 .any(|kind| suffix.ends_with(kind));
+            // Unlike `entry.metadata()`, this follows symbolic links.
+            let length = || std::fs::metadata(entry.path()).map(|file| file.len());
             match suffix {
-                folder::LOG => found.segments.entry(base).or_default().log = Some(entry.metadata()?.len()),
-                folder::INDEX => found.segments.entry(base).or_default().index = Some(entry.metadata()?.len()),
+                folder::LOG => found.segments.entry(base).or_default().log = Some(length()?),
+                folder::INDEX => found.segments.entry(base).or_default().index = Some(length()?),
                 folder::TIME_INDEX => {
-                    found.segments.entry(base).or_default().time_index = Some(entry.metadata()?.len());
+                    found.segments.entry(base).or_default().time_index = Some(length()?);
                 }
-                folder::TXN_INDEX => found.segments.entry(base).or_default().txn_index = Some(entry.metadata()?.len()),
+                folder::TXN_INDEX => found.segments.entry(base).or_default().txn_index = Some(length()?),
                 folder::SNAPSHOT => {
                     found.snapshots.insert(base, entry.path());
                 }

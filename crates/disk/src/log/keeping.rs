@@ -8,7 +8,7 @@ use crate::storage::{checkpoint, limits};
 use ottla_base::clock::ClockStep;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
-use ottla_base::types::{Offset, Timestamp};
+use ottla_base::types::{Offset, Timestamp, Uuid};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -30,14 +30,20 @@ const KEPT: [(&str, OffsetOf); 3] = [
     (checkpoint::LOG_STARTS, |hosted| hosted.log.start_within_segment()),
 ];
 
-/// Key of the extra entry in `CLOSED_SIZES` and `CLOSED_LISTS` that holds the broker epoch of the shutdown. If Kafka
+/// Key of the extra entry in the files of `CLOSED` that holds the broker epoch of the shutdown. If Kafka
 /// has used the dir since, the epoch does not match, and the numbers are ignored.
 pub(super) fn stop_key() -> TopicPartition {
     (METADATA_TOPIC.to_string(), 0)
 }
 
+/// The first 63 bits of a topic id, which fit into a checkpoint file.
+pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
+    (u128::from_be_bytes(id) >> 65) as i64
+}
+
 /// Numbers that are saved for each log at a clean shutdown, so that the next start can detect missing data.
-const CLOSED: [(&str, OffsetOf); 2] = [
+const CLOSED: [(&str, OffsetOf); 3] = [
+    (checkpoint::CLOSED_IDS, |hosted| Some(short_id(hosted.log.topic_id()))),
     (checkpoint::CLOSED_SIZES, |hosted| {
         Offset::try_from(hosted.log.size()).ok()
     }),

@@ -4,7 +4,7 @@ use crate::log::dir::{Dir, FolderName, STRAY};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::extents::Extent;
 use crate::log::inventory::Inventory;
-use crate::log::keeping::stop_key;
+use crate::log::keeping::{short_id, stop_key};
 use crate::log::losses;
 use crate::log::open::{OpenHow, OpenReport};
 use crate::log::replica::Log;
@@ -204,6 +204,18 @@ impl LogDirs {
             let id = catalogue.topic_id(topic, *partition, None).filter(|_| !is_here);
             lost.extend(id.map(|id| (id, *partition)));
         }
+        // A folder with another topic id was set aside. That is a loss if the last shutdown saw the current topic here.
+        for ((topic, partition), closed_id) in at_clean_stop(dir, checkpoint::CLOSED_IDS)? {
+            let id = catalogue.topic_id(&topic, partition, None);
+            let id = id.filter(|id| short_id(*id) == closed_id);
+            let key = (topic, partition);
+            let table = self.table();
+            let is_here = table.logs.get(&key.0, partition).is_some() || table.broken.contains_key(&key);
+            lost.extend(
+                id.filter(|_| known.contains(&key) && !is_here)
+                    .map(|id| (id, partition)),
+            );
+        }
         let lost = losses::add(dir.path(), lost)?;
         dir.extents.forget_unclaimed();
         Ok(lost)
@@ -263,7 +275,8 @@ impl LogDirs {
         for entry in std::fs::read_dir(dir.path())? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if !entry.file_type()?.is_dir() {
+            // A symbolic link to a folder counts, too.
+            if !entry.path().is_dir() {
                 continue;
             }
             let (topic, partition, is_future) = match FolderName::parse(&name) {
@@ -468,11 +481,4 @@ fn at_clean_stop(dir: &Dir, name: &'static str) -> io::Result<Offsets> {
     let epoch = dir.last_stop.broker_epoch.filter(|_| dir.last_stop.clean);
     let is_of_last_stop = epoch.is_some() && sizes.get(&stop_key()).copied() == epoch;
     Ok(if is_of_last_stop { sizes } else { Offsets::new() })
-}
-
-/// The recovery point of the metadata log in this dir, and whether the last shutdown was clean.
-pub fn metadata_log_state(dir: &Dir) -> io::Result<(Offset, bool)> {
-    let key = ("__cluster_metadata".to_string(), 0);
-    let points = dir.checkpoint(checkpoint::RECOVERY_POINTS, &mut Vec::new())?;
-    Ok((points.get(&key).copied().unwrap_or(0), dir.last_stop.clean))
 }

@@ -51,7 +51,7 @@ pub use cleaner::{Brake, CleanError, CleanReport, CleanerLimits, Dirty};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;
 pub use keeping::FailedDir;
-pub use loading::{Catalogue, LoadReport, OfflineLog, metadata_log_state};
+pub use loading::{Catalogue, LoadReport, OfflineLog};
 pub use moving::{Copied, Move};
 pub use open::{Damaged, OpenHow, OpenReport};
 pub use read::{LogSlice, ReadError};

@@ -16,6 +16,7 @@ use crate::log::recover::{Recovered, Replay};
 use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_doubt, segment_of};
 use crate::log::settings::LogSettings;
 use crate::log::{recover, segment_list};
+use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
@@ -86,7 +87,7 @@ impl Log {
             place: &place,
             folder: &folder,
             settings: &settings,
-            how,
+            how: *how,
             report: OpenReport::default(),
             untrusted_lists: Vec::new(),
             doubtful: None,
@@ -99,6 +100,7 @@ impl Log {
             },
         };
         opening.note_strange(&inventory);
+        opening.confirm_log_start(&inventory)?;
         opening.recall_doubt()?;
         opening.identity(inventory.segments.is_empty())?;
         let has_shrunk = opening.has_shrunk(inventory.bytes());
@@ -151,7 +153,7 @@ struct Opening<'a> {
     place: &'a LogLocation,
     folder: &'a Arc<Folder>,
     settings: &'a Arc<LogSettings>,
-    how: &'a OpenHow,
+    how: OpenHow,
     report: OpenReport,
     /// Base offsets of the segments whose transaction index cannot be trusted.
     untrusted_lists: Vec<Offset>,
@@ -177,6 +179,26 @@ impl Opening<'_> {
                 inventory.strange.join(", ")
             ));
         }
+    }
+
+    /// Ignores the checkpoint's log start offset if both files in the folder that store it have a lower one. A wrong
+    /// number would make all replicas delete records. After a power failure, these files may be outdated instead.
+    fn confirm_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
+        let claimed = self.how.log_start;
+        if claimed == 0 || self.how.extent_at_stop.is_none() {
+            return Ok(());
+        }
+        let stored = self.read_offset(folder::START)?.flatten().unwrap_or(0);
+        let by_epochs = self
+            .stored_epochs(inventory)?
+            .and_then(|entries| Some(entries.first()?.start));
+        if stored < claimed && by_epochs.is_some_and(|start| start < claimed) {
+            self.warn(format!(
+                "the log start offset {claimed} of the checkpoint is wrong and is ignored"
+            ));
+            self.how.log_start = stored;
+        }
+        Ok(())
     }
 
     /// Checks that the folder belongs to the expected topic id. The metadata log is authoritative; `partition.metadata`
@@ -368,6 +390,14 @@ impl Opening<'_> {
             end_offset = log_start;
             producers = Producers::default();
         }
+        if log_start > base && self.read_offset(folder::START)?.flatten() < Some(log_start) {
+            // A power failure has lost the file, or Kafka has moved the start. `confirm_log_start` relies on it.
+            replace(
+                &self.folder.named(folder::START),
+                log_start.to_string().as_bytes(),
+                false,
+            )?;
+        }
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
@@ -481,24 +511,25 @@ impl Opening<'_> {
     /// Reads the leader epochs. The second value tells whether they must be rebuilt from the batches.
     fn epochs(&mut self, inventory: &Inventory) -> io::Result<(Epochs, bool)> {
         let has_data = inventory.segments.values().any(|files| files.log.unwrap_or(0) > 0);
-        let path = self.folder.named(folder::EPOCHS);
-        let read = if inventory.has_epochs {
-            read_small(&path, epoch_checkpoint::MAX_BYTES)
-        } else {
-            Ok(None)
-        };
-        let entries = match read {
-            Ok(bytes) => bytes.and_then(|bytes| epoch_checkpoint::decode(&bytes)),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-            Err(error) => return Err(error),
-        };
-        match entries {
+        match self.stored_epochs(inventory)? {
             Some(entries) if !(entries.is_empty() && has_data) => Ok((Epochs::new(entries), false)),
             Some(_) | None if !has_data => Ok((Epochs::default(), false)),
             Some(_) | None => {
                 self.warn("leader-epoch-checkpoint was lost or damaged and is made anew".into());
                 Ok((Epochs::default(), true))
             }
+        }
+    }
+
+    /// The content of `leader-epoch-checkpoint`; `None` if it is missing or damaged.
+    fn stored_epochs(&self, inventory: &Inventory) -> io::Result<Option<Vec<EpochEntry>>> {
+        if !inventory.has_epochs {
+            return Ok(None);
+        }
+        match read_small(&self.folder.named(folder::EPOCHS), epoch_checkpoint::MAX_BYTES) {
+            Ok(bytes) => Ok(bytes.and_then(|bytes| epoch_checkpoint::decode(&bytes))),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+            Err(error) => Err(error),
         }
     }
 

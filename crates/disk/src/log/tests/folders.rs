@@ -5,7 +5,7 @@ use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, transactional, unve
 use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
-use crate::storage::{checkpoint, meta_properties};
+use crate::storage::{checkpoint, meta_properties, partition_metadata};
 use ottla_base::record::batch::Batch;
 use ottla_base::system::TestFolder;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
@@ -754,6 +754,47 @@ fn the_folder_of_an_older_topic_with_the_same_name_does_not_count_as_lost() {
     log.unwrap().append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
     let (_, report) = broker.restart(true);
     assert_eq!((report.strays.len(), report.doubtful), (1, vec![]));
+}
+
+#[test]
+fn a_folder_whose_topic_id_has_changed_since_a_clean_shutdown_counts_as_lost() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    partition_metadata::write(&broker.path("one/t-0/partition.metadata"), Uuid([9; 16])).unwrap();
+    let (_, report) = broker.restart(false);
+    assert_eq!((report.strays.len(), report.doubtful), (1, vec![(TOPIC_ID, 0)]));
+}
+
+#[test]
+fn a_wrong_log_start_offset_in_the_checkpoint_deletes_no_records() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    broker.dirs.get("t", 0).unwrap().delete_records(1).unwrap();
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    std::fs::write(broker.path("one/log-start-offset-checkpoint"), "0\n1\nt 0 19\n").unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 1);
+}
+
+#[test]
+fn folders_and_segments_may_be_symbolic_links() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    let size = broker.dirs.get("t", 0).unwrap().size();
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    for (name, elsewhere) in [("one/t-0/00000000000000000000.log", "segment"), ("one/t-0", "folder")] {
+        std::fs::rename(broker.path(name), broker.path(elsewhere)).unwrap();
+        std::os::unix::fs::symlink(broker.path(elsewhere), broker.path(name)).unwrap();
+    }
+    let (broker, report) = broker.restart(false);
+    assert_eq!(
+        (broker.dirs.get("t", 0).unwrap().size(), report.warnings),
+        (size, vec![])
+    );
 }
 
 #[test]
