@@ -42,6 +42,8 @@ pub struct Unended {
     /// Timestamp of the producer's last marker in the partition, or `NO_TIMESTAMP` if there is none; `None` if that is
     /// not known.
     pub last_marker: Option<Timestamp>,
+    /// Compaction may have removed markers from before this time, so `last_marker` may not be the last one written.
+    pub markers_kept_since: Timestamp,
     /// Timestamp of the transaction's first batch, set by the producer's clock; `NO_TIMESTAMP` if unknown.
     pub began: Timestamp,
     /// Whether that batch has the sequence number 0, so that it is the first one of its epoch in this partition.
@@ -149,7 +151,12 @@ impl Endings {
             // back since.
             Some(last_marker) => {
                 let latest_first = endings.iter().rev().filter(is_possible);
-                latest_first.take_while(|ending| ending.decided > last_marker).last()
+                let later: Vec<_> = latest_first.take_while(|ending| ending.decided > last_marker).collect();
+                let is_kept = |ending: &&&Ending| ending.decided >= unended.markers_kept_since;
+                match later.iter().rfind(is_kept) {
+                    None if may_be_current && !later.is_empty() => return Some(Fate::Unclear),
+                    kept => kept.or(later.last()).copied(),
+                }
             }
         };
         Some(match ending {
@@ -279,6 +286,7 @@ mod tests {
             topic: "t".into(),
             partition,
             last_marker,
+            markers_kept_since: Timestamp::MIN,
             began: NO_TIMESTAMP,
             is_first_of_epoch: true,
         };
@@ -373,6 +381,7 @@ mod tests {
                         topic: "t".into(),
                         partition: 0,
                         last_marker: Some(NO_TIMESTAMP),
+                        markers_kept_since: Timestamp::MIN,
                         began,
                         is_first_of_epoch: true,
                     };
@@ -382,6 +391,35 @@ mod tests {
         }
         assert_eq!(found[..3], [committed, committed, Fate::Unknown]);
         assert_eq!(found[3..], [committed, Fate::Pending, Fate::Pending]);
+    }
+
+    #[test]
+    fn a_marker_that_compaction_has_removed_does_not_count_as_lost() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        let decided = driver.world.now;
+        driver.end("x", producer, false, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.reload();
+        let fates = [decided, decided + 1].map(|markers_kept_since| {
+            let unended = Unended {
+                producer,
+                topic: "t".into(),
+                partition: 0,
+                last_marker: Some(decided - 1),
+                markers_kept_since,
+                began: 0,
+                is_first_of_epoch: false,
+            };
+            ask(&mut driver, unended)
+        });
+        let aborted = Fate::Ended {
+            commit: false,
+            epoch: 0,
+        };
+        assert_eq!(fates, [aborted, Fate::Pending]);
     }
 
     #[test]
@@ -398,6 +436,7 @@ mod tests {
             topic: "t".into(),
             partition: 0,
             last_marker: Some(NO_TIMESTAMP),
+            markers_kept_since: Timestamp::MIN,
             began: 0,
             is_first_of_epoch: false,
         };

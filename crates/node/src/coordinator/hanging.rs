@@ -16,7 +16,8 @@ use crate::replication::transactions::{Ending, Proof};
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
+use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
+use ottla_decisions::metadata;
 use ottla_decisions::transaction::{Fate, Producer, Unended};
 use ottla_disk::log::ActiveProducer;
 use std::collections::BTreeSet;
@@ -217,7 +218,11 @@ impl Hanging {
                 known.is_some_and(|known| known.leader == node || (!known.has_leader() && open.may_lack_marker));
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
-        let is_only_here = known.is_some_and(|known| known.replicas.len() == 1);
+        let is_alone = |known: &metadata::Partition| known.replicas.len() == 1;
+        let coordinators = image.topic(self.transactions.topic());
+        let has_one_clock = known.is_some_and(|known| is_alone(known))
+            && coordinators.is_some_and(|topic| topic.partitions().iter().all(|known| is_alone(known)));
+        let settings = partition.log().settings();
         let first = partition.log().header_at(open.first_offset);
         let unended = Unended {
             producer: Producer {
@@ -226,9 +231,13 @@ impl Hanging {
             },
             topic: partition.topic.clone(),
             partition: open.index,
-            // In a replicated partition, the last marker may have been written by a broker with another clock, so its
-            // timestamp cannot be compared.
-            last_marker: producer.last_marker.filter(|_| is_only_here),
+            // With replicas, the marker or the coordinator's record may come from a broker with another clock. Then
+            // their timestamps cannot be compared.
+            last_marker: producer.last_marker.filter(|_| has_one_clock),
+            markers_kept_since: match settings.batches.compacted {
+                true => self.clock.now().saturating_sub(settings.delete_retention_ms),
+                false => Timestamp::MIN,
+            },
             began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
