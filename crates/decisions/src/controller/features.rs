@@ -3,7 +3,7 @@
 use crate::controller::{Caller, Controller, Outcome, Refusal};
 use crate::metadata::{ConfigResource, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature};
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
+use ottla_base::types::{ErrorCode, NodeId};
 use ottla_schema::config_record::ConfigRecord;
 use ottla_schema::feature_level_record::FeatureLevelRecord;
 use ottla_schema::no_op_record::NoOpRecord;
@@ -225,7 +225,15 @@ impl Controller {
             let mut others = others.filter(|_| self.level().controller_registration());
             others.find_map(|controller| lacks(format!("Controller {}", controller.id), &controller.features))
         };
-        local.or_else(broker).or_else(others)
+        let unknown = || {
+            let is_registered = |id: &NodeId| self.image().controllers().any(|controller| controller.id == *id);
+            let mut voters = self.settings().quorum.static_voters.iter();
+            let id = voters.find(|id| **id != own && self.level().controller_registration() && !is_registered(id))?;
+            Some(format!(
+                "controller {id} has not registered, and may not support this feature"
+            ))
+        };
+        local.or_else(broker).or_else(others).or_else(unknown)
     }
 
     /// With eligible leader replicas, min.insync.replicas must be the same on all brokers. So it is set for the
@@ -258,6 +266,7 @@ impl Controller {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::QuorumFacts;
     use crate::controller::testing::{World, update_of, updates_of};
 
     #[test]
@@ -333,6 +342,20 @@ mod tests {
                 "{name} {level} {kind}"
             );
         }
+    }
+
+    #[test]
+    fn features_do_not_change_while_a_static_voter_has_never_registered() {
+        let mut world = World::of_quorum(0);
+        let quorum = QuorumFacts {
+            static_voters: vec![0, 3],
+            ..QuorumFacts::default()
+        };
+        world.controller.follow_quorum(quorum, world.controller.end(), 1);
+        let request = update_of("group.version", 1, 1);
+        let reply = world.run(|controller, _| controller.update_features(&Caller::any(2), &request));
+        let message = reply.error_message.unwrap_or_default();
+        assert!(message.contains("controller 3 has not registered"), "{message}");
     }
 
     #[test]

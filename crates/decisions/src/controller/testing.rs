@@ -62,7 +62,7 @@ impl World {
             .into(),
             quorum: QuorumFacts {
                 kraft_version,
-                why_no_upgrade: None,
+                ..QuorumFacts::default()
             },
         };
         let given = [
@@ -142,7 +142,7 @@ impl World {
         if outcome.upgrades_quorum {
             let upgraded = QuorumFacts {
                 kraft_version: 1,
-                why_no_upgrade: None,
+                ..QuorumFacts::default()
             };
             self.controller.follow_quorum(upgraded, self.controller.end() + 2, 1);
         }
