@@ -14,6 +14,7 @@ use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
 use std::collections::BTreeMap;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
@@ -179,8 +180,25 @@ fn format_one(
     let written = fs::create_dir_all(path)
         .and_then(|()| write_checkpoints(plan, folder, world.now))
         // This file is written last, because a folder that has it counts as formatted.
-        .and_then(|()| meta_properties::write(path, &properties, &date::java_date(world.now)));
+        .and_then(|()| meta_properties::write(path, &properties, &date::java_date(world.now)))
+        .and_then(|()| give_to_owner(path));
     written.map_err(|error| FormatError(format!("Error while writing meta.properties file {folder}: {error}")))
+}
+
+/// If root has formatted the log dir of another user, that user gets the new files. Otherwise the node could not start.
+fn give_to_owner(folder: &Path) -> io::Result<()> {
+    let owner = fs::metadata(folder)?;
+    let snapshot = format!("{METADATA_LOG}/{FIRST_SNAPSHOT}");
+    // The folder comes after its content, so that its new owner cannot put a link there meanwhile.
+    for name in [meta_properties::NAME, BOOTSTRAP_FILE, &snapshot, METADATA_LOG] {
+        let path = folder.join(name);
+        let is_of_root =
+            fs::symlink_metadata(&path).is_ok_and(|file| file.uid() == 0 && (file.is_dir() || file.nlink() == 1));
+        if is_of_root && owner.uid() != 0 {
+            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes the first records and the first voters, in the files in which the plan's release expects them.
