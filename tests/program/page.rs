@@ -21,6 +21,7 @@ use std::time::Instant;
 
 /// Kafka's codes for ACLs.
 const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
 const READ: i8 = 3;
 const DESCRIBE: i8 = 8;
 const DENY: i8 = 2;
@@ -147,6 +148,16 @@ fn a_user_sees_and_changes_only_what_acls_allow() {
         );
     }
     assert!(admin.get("/api/groups").1.contains("readable") && !alice.get("/api/groups").1.contains("readable"));
+    client.allow("alice", READ, (GROUP, "g"));
+    let rewind = |topic: &str| format!(r#"{{"group":"g","topic":{topic},"to":"earliest"}}"#);
+    assert_eq!(admin.post("/api/reset-offsets", &rewind(r#""listed""#)).0, 200);
+    let before = admin.get("/api/group?group=g");
+    assert_eq!(alice.post("/api/reset-offsets", &rewind("null")).0, 403);
+    assert_eq!(
+        admin.get("/api/group?group=g"),
+        before,
+        "a refused reset moves no offset"
+    );
     assert_eq!(alice.post("/api/logout", "{}").0, 200);
     assert_eq!((alice.get("/api/cluster").0, admin.get("/api/cluster").0), (401, 200));
 }
@@ -252,6 +263,13 @@ fn other_web_sites_and_proxies_cannot_make_changes() {
     let mut client = Client::connect(broker.address()).unwrap();
     assert!(client.metadata().unwrap().topics.is_empty());
     assert_eq!(create(&format!("{JSON}Origin: http://localhost:1\r\n")), 200);
+}
+
+#[test]
+fn an_address_that_may_not_connect_to_the_broker_gets_nothing_from_the_page() {
+    let folder = TestFolder::make();
+    let (_broker, browser) = open(Start::on(folder.path()).set("max.connections.per.ip.overrides", "127.0.0.1:0"));
+    assert_eq!(browser.get("/api/session").0, 403);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The lines that a node prints when it is ready: its own line, and those of another program if a test tool waits for
 //! them.
 
+use crate::broker::monitoring_listener::reachable;
 use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::{StartedNode, StartupLines};
 use crate::format::date;
@@ -61,11 +62,13 @@ impl Announcement {
             date: &date::log_date(now),
         };
         announce(&self.line);
-        match self.http {
-            Some(http) if self.roles.broker => {
-                announce(format!("The page is at http://{http}/ with /metrics and /health"))
-            }
-            Some(http) => announce(format!("The metrics are at http://{http}/metrics")),
+        let is_public = self.http.is_some_and(|http| http.ip().is_unspecified());
+        let reach = if is_public { ", on all addresses" } else { "" };
+        match self.http.map(reachable) {
+            Some(http) if self.roles.broker => announce(format!(
+                "The page is at http://{http}/ with /metrics and /health{reach}"
+            )),
+            Some(http) => announce(format!("The metrics are at http://{http}/metrics{reach}")),
             None => {}
         }
         self.startup_lines.lines(&node).iter().for_each(announce);

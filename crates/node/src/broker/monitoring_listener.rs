@@ -22,7 +22,7 @@ use tracing::error;
 /// The socket of the HTTP listener, before it serves.
 pub struct HttpSocket {
     socket: TcpListener,
-    /// The address for a browser on this machine.
+    /// The address on which it listens.
     pub address: SocketAddr,
     writes: Writes,
 }
@@ -50,13 +50,14 @@ pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, Failure> {
         protocol: SecurityProtocol::Plaintext,
     };
     check_client_listener(config)?;
-    let socket = sockets::listen(&endpoint, sockets::options(config))?;
+    let socket = sockets::listen(&endpoint, sockets::options(config));
+    let socket = socket.map_err(|failure| failure.replacen("listeners", HTTP_LISTENER, 1))?;
     let bound = socket
         .local_addr()
         .map_err(|error| format!("{HTTP_LISTENER}: {error}"))?;
     Ok(Some(HttpSocket {
         socket,
-        address: reachable(bound),
+        address: bound,
         writes: writes(config, bound)?,
     }))
 }
@@ -87,7 +88,7 @@ fn writes(config: &BrokerConfig, address: SocketAddr) -> Result<Writes, Failure>
 }
 
 /// The address at which this machine reaches a socket that listens on `bound`.
-fn reachable(bound: SocketAddr) -> SocketAddr {
+pub(super) fn reachable(bound: SocketAddr) -> SocketAddr {
     if bound.ip().is_unspecified() {
         (Ipv4Addr::LOCALHOST, bound.port()).into()
     } else {

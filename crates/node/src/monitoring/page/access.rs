@@ -20,7 +20,7 @@ use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_remote::client::Client;
 use ottla_remote::client::settings::{ClientSettings, Login};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
@@ -162,6 +162,20 @@ impl<'a> Entry<'a> {
     /// Refuses a browser that could not connect to the listener itself, because that is bound to a loopback address or
     /// admits only some addresses. An operator who names the listener in the configuration wants to lend it.
     fn check_reach(&self, request: &Request) -> Result<(), Response> {
+        let is_peer = |host: &str| {
+            let mut addresses = (host.trim_matches(['[', ']']), 0)
+                .to_socket_addrs()
+                .into_iter()
+                .flatten();
+            addresses.any(|address| address.ip().to_canonical() == request.peer.to_canonical())
+        };
+        let limits = self.config.max_connections_per_ip_overrides();
+        if limits.iter().any(|(host, most)| *most == 0 && is_peer(host)) {
+            return Err(Response::text(
+                403,
+                "This broker accepts no connections from your address.",
+            ));
+        }
         let is_restricted = self.own.is_local || self.config.max_connections_per_ip() == 0;
         let is_elsewhere = !request.peer.is_loopback() || (request.is_forwarded && !self.needs_login);
         if is_restricted && is_elsewhere && self.config.http_client_listener().is_none() {

@@ -100,15 +100,14 @@ async fn send(cluster: &mut Cluster, leader: NodeId, request: &ProduceRequest) -
     let answer: Option<ProduceResponse> = cluster.ask(leader, WITH_NAMES, request).await;
     let topics = answer.into_iter().flat_map(|answer| answer.responses);
     let result = topics.flat_map(|topic| topic.partition_responses).next();
-    let unknown = "No leader of the partition has answered. Check whether the message is there before you try again.";
-    let result = result.ok_or_else(|| Response::text(503, unknown))?;
+    let result = result.ok_or_else(|| Response::text(503, "No leader of the partition has answered."))?;
     Failure::check(result.error_code, result.error_message.as_deref())?;
     Ok(result.base_offset)
 }
 
 /// Moves the offsets of a group without members, and returns the old and the new ones. Fields: `group`, `to` (see
 /// `targets`), and optionally `topic` and `partition`. With `preview`, nothing is committed.
-pub async fn reset_offsets(cluster: &mut Cluster, form: &Form) -> Answer {
+pub async fn reset_offsets(cluster: &mut Cluster, form: &Form, may_read: impl Fn(&str) -> bool) -> Answer {
     let group = form.name("group")?;
     let before = committed(&mut cluster.client, group).await?;
     let topics: BTreeSet<&str> = match form.text("topic")? {
@@ -118,7 +117,16 @@ pub async fn reset_offsets(cluster: &mut Cluster, form: &Form) -> Answer {
     if topics.is_empty() {
         return Err(invalid("The group has not committed any offsets. Choose a topic."));
     }
-    let targets = targets(cluster, &topics, form).await?;
+    // The coordinator would refuse only this topic, and commit the others.
+    if let Some(topic) = topics.iter().find(|topic| !may_read(topic)) {
+        let reason = format!("You may not read the topic {topic}. Nothing was changed.");
+        return Err(Response::text(403, reason));
+    }
+    let mut targets = targets(cluster, &topics, form).await?;
+    // As in Kafka's tool, "all topics" means the partitions that have offsets.
+    if form.text("topic")?.is_none() {
+        targets.retain(|partition, _| before.contains_key(partition));
+    }
     if !form.flag("preview")? {
         commit(&mut cluster.client, group, &targets)
             .await
