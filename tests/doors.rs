@@ -27,6 +27,7 @@ const OPEN: &[&str] = &[
     "tls",
     "identity",
     "kerberos",
+    "web",
 ];
 
 const DOORS: &[(&str, &[&str])] = &[
@@ -34,6 +35,7 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "telemetry",
             "share",
             "sharing",
             "auth",
@@ -75,6 +77,7 @@ const DOORS: &[(&str, &[&str])] = &[
     (
         "services",
         &[
+            "telemetry",
             "sharing",
             "auth",
             "controller",
@@ -123,6 +126,7 @@ const DOORS: &[(&str, &[&str])] = &[
             "log",
             "metadata",
             "peers",
+            "quorum",
             "replication",
             "share",
         ],
@@ -130,6 +134,7 @@ const DOORS: &[(&str, &[&str])] = &[
     ("auth", &["metadata"]),
     ("quota", &["metadata"]),
     ("metadata", &["protocol"]),
+    ("telemetry", &[]),
     ("raft", &[]),
     ("storage", &[]),
     ("protocol", &[]),
@@ -147,6 +152,8 @@ const DOORS: &[(&str, &[&str])] = &[
             "services",
             "session",
             "raft",
+            "share",
+            "telemetry",
         ],
     ),
     ("client", &["peers", "protocol"]),

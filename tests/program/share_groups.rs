@@ -4,6 +4,7 @@ use crate::support::client::Client;
 use crate::support::cluster::{Cluster, PATIENCE};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder, tool};
+use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::Uuid;
 use ottla_schema::alter_share_group_offsets_request as alter;
@@ -16,10 +17,16 @@ use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
 use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
 use ottla_schema::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
 use ottla_schema::share_fetch_response::ShareFetchResponse;
+use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_schema::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_schema::writer::Records;
 use std::time::Instant;
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+/// The resource type of group configs.
+const GROUP: i8 = 32;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 
 /// First offset, last offset and delivery count.
@@ -31,6 +38,7 @@ struct Consumer {
     topic_id: Uuid,
     member: &'static str,
     epoch: i32,
+    max_wait_ms: i32,
 }
 
 impl Consumer {
@@ -50,6 +58,7 @@ impl Consumer {
             topic_id: topic.topic_id,
             member,
             epoch: 0,
+            max_wait_ms: 20_000,
         }
     }
 
@@ -62,7 +71,7 @@ impl Consumer {
             group_id: Some("g".into()),
             member_id: Some(self.member.into()),
             share_session_epoch: self.epoch,
-            max_wait_ms: 20_000,
+            max_wait_ms: self.max_wait_ms,
             max_records,
             batch_size: 500,
             topics: vec![FetchTopic {
@@ -248,4 +257,173 @@ fn a_waiting_consumer_gets_the_records_of_one_whose_connection_ends() {
         admin.call(1, &DescribeShareGroupOffsetsRequest { groups }).unwrap();
     let partition = &answer.groups[0].topics[0].partitions[0];
     assert_eq!((partition.start_offset, partition.lag), (1, 3));
+}
+
+/// Lets a member join the group, and waits until it is assigned a partition. The client must be connected to the coordinator.
+fn join(client: &mut Client) -> Vec<i32> {
+    let mut request = ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "a".into(),
+        subscribed_topic_names: Some(vec!["t".into()]),
+        ..Default::default()
+    };
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let answer: ShareGroupHeartbeatResponse = client.call(1, &request).unwrap();
+        assert!(Instant::now() < until, "{answer:?}");
+        request.member_epoch = answer.member_epoch;
+        if let Some(topic) = answer
+            .assignment
+            .and_then(|all| all.topic_partitions.into_iter().next())
+        {
+            return topic.partitions;
+        }
+    }
+}
+
+#[test]
+fn a_group_that_begins_at_the_end_keeps_that_offset_although_it_has_acknowledged_nothing() {
+    let folder = TestFolder::make();
+    let start = || Start::on(folder.path()).start();
+    let broker = start();
+    switch_on(broker.port);
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    fill(&mut client);
+    coordinator(&mut client);
+    join(&mut client);
+    let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), "a");
+    consumer.max_wait_ms = 10;
+    // The share partition may still be loading, and would then begin after these records.
+    let first = loop {
+        let offset = client.offset_for("t", 0, -1).unwrap().1;
+        fill(&mut client);
+        if let Some((first, ..)) = consumer.fetch().first() {
+            assert!((4..=offset).contains(first));
+            break *first;
+        }
+    };
+    broker.kill();
+
+    let broker = start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    client.await_leaders().unwrap();
+    assert_eq!(Consumer::new(client, "b").fetch()[0].0, first);
+}
+
+#[test]
+fn a_request_for_too_many_partitions_is_refused() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    switch_on(broker.port);
+    let partitions = (0..50_001).map(|partition_index| FetchPartition {
+        partition_index,
+        ..Default::default()
+    });
+    let request = ShareFetchRequest {
+        group_id: Some("g".into()),
+        member_id: Some("a".into()),
+        topics: vec![FetchTopic {
+            topic_id: Uuid::ONE,
+            partitions: partitions.collect(),
+        }],
+        ..Default::default()
+    };
+    let answer: ShareFetchResponse = Client::connect(broker.address()).unwrap().call(2, &request).unwrap();
+    assert_eq!((answer.error_code, answer.responses.len()), (42, 0));
+}
+
+/// The value and the headers of the first dead letters in `dlq.g`.
+fn dead_letters(client: &mut Client, count: usize) -> Vec<String> {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let (mut letters, data) = (Vec::new(), client.fetch("dlq.g", 0, 0).unwrap());
+        if let Some(Records::Bytes(bytes)) = &data.records {
+            for batch in batches(bytes) {
+                let read = batch.for_each_record(1 << 20, |record| {
+                    let texts = record.headers().map(|(_, text)| String::from_utf8_lossy(text.unwrap()));
+                    letters.push(format!(
+                        "{} {}",
+                        record.value.is_some(),
+                        Vec::from_iter(texts).join(" ")
+                    ));
+                    true
+                });
+                read.unwrap();
+            }
+        }
+        if letters.len() >= count {
+            return letters;
+        }
+        assert!(Instant::now() < until, "{data:?}");
+    }
+}
+
+fn switch_dead_letters_on(client: &mut Client, port: u16) {
+    let upgrade = "upgrade --feature metadata.version=31 --feature share.version=2";
+    let ran = tool::run(&format!("features --bootstrap-server 127.0.0.1:{port} {upgrade}"));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    for (key, value) in [
+        ("share.delivery.count.limit", "2"),
+        ("errors.deadletterqueue.topic.name", "dlq.g"),
+    ] {
+        assert_eq!(client.set_config(GROUP, "g", key, value).unwrap(), 0);
+    }
+}
+
+#[test]
+fn records_that_a_group_gives_up_are_copied_to_a_dead_letter_topic_that_is_created_for_them() {
+    let folder = TestFolder::make();
+    let start = Start::on(folder.path()).set("errors.deadletterqueue.auto.create.topics.enable", "true");
+    let broker = start.start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    switch_dead_letters_on(&mut client, broker.port);
+    let copies = "errors.deadletterqueue.copy.record.enable";
+    assert_eq!(client.set_config(GROUP, "g", copies, "true").unwrap(), 0);
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    fill(&mut client);
+    coordinator(&mut client);
+    rewind(&mut client);
+    let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), "a");
+    assert_eq!(consumer.fetch(), [(0, 3, 1)]);
+    consumer.acknowledge(&[RELEASE, ACCEPT, REJECT, ACCEPT]);
+    let rejected = "true t 0 2 g 1 Offset rejected by client.";
+    assert_eq!(dead_letters(&mut client, 1), [rejected]);
+    assert_eq!(consumer.fetch(), [(0, 0, 2)]);
+    consumer.acknowledge(&[RELEASE]);
+    let exhausted = "true t 0 0 g 2 Offset delivery count exceeded the threshold.";
+    assert_eq!(dead_letters(&mut client, 2), [rejected, exhausted]);
+}
+
+#[test]
+fn a_dead_letter_that_could_not_be_written_before_a_kill_is_written_after_it() {
+    let one = [
+        "offsets.topic.replication.factor",
+        "share.coordinator.state.topic.replication.factor",
+        "share.coordinator.state.topic.num.partitions",
+    ];
+    let mut cluster = Cluster::start(&one.map(|key| (key, "1")));
+    switch_dead_letters_on(&mut cluster.client(1), cluster.broker(1).port);
+    for (topic, broker) in [("__share_group_state", 1), ("t", 1), ("dlq.g", 2)] {
+        cluster.create_topic(topic, &[broker]);
+    }
+    let allows = "errors.deadletterqueue.group.enable";
+    assert_eq!(cluster.client(1).set_topic_config("dlq.g", allows, "true").unwrap(), 0);
+    fill(&mut cluster.client(1));
+    rewind(&mut cluster.client(coordinator(&mut cluster.client(1))));
+    cluster.take(2).stop();
+    let mut consumer = Consumer::new(cluster.client(1), "a");
+    assert_eq!(consumer.fetch(), [(0, 3, 1)]);
+    consumer.acknowledge(&[REJECT]);
+    cluster.take(1).kill();
+
+    [1, 2].into_iter().for_each(|node| cluster.start_broker(node));
+    let mut client = cluster.client(1);
+    client.await_leaders().unwrap();
+    let mut consumer = Consumer::new(client, "b");
+    assert_eq!(consumer.fetch(), [(1, 3, 1)]);
+    let letters = dead_letters(&mut cluster.client(2), 1);
+    assert_eq!(letters, ["false t 0 0 g 1 Offset rejected by client."]);
 }

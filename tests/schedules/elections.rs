@@ -130,6 +130,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
     // If the role of the replica has changed meanwhile, it ignores the response.
     if answer.diverging_epoch.end_offset >= 0 {
         let theirs = Diverging {
+            log_start: 0,
             epoch: answer.diverging_epoch.epoch,
             end: answer.diverging_epoch.end_offset,
         };

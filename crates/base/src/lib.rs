@@ -30,3 +30,4 @@ pub mod record;
 pub mod system;
 pub mod tls;
 pub mod types;
+pub mod web;

@@ -46,6 +46,7 @@ use crate::session::logins::Logins;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
+use crate::telemetry::ClientMetrics;
 use ottla_base::clock::{SharedClock, SystemClock, milliseconds};
 use ottla_base::config::{BrokerConfig, LiveConfig};
 use ottla_base::critical_task;
@@ -510,6 +511,7 @@ fn process(config: &BrokerConfig, clock: SharedClock, logging: Logging) -> Proce
         fresh_id: || Uuid::from_random(random()),
         loggers: Box::new(logging),
         request_times: config.http_listener().map(|_| RequestTimes::new(api::name_of)),
+        client_metrics: ClientMetrics::new(config),
     }
 }
 

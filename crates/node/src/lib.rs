@@ -9,7 +9,7 @@
 //!   the controller. `sharing` delivers records to share groups.
 //!
 //! In the background, `fetcher` copies partitions from their leaders, and `chores` sends heartbeats and applies
-//! retention and compaction. `monitoring` serves metrics, and `format` prepares log dirs.
+//! retention and compaction. `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
 //!
 //! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
 #![cfg_attr(feature = "schedules", allow(dead_code, unused_imports))]
@@ -42,3 +42,5 @@ pub mod services;
 mod session;
 #[cfg(not(feature = "schedules"))]
 mod sharing;
+#[cfg(not(feature = "schedules"))]
+mod telemetry;

@@ -7,7 +7,7 @@ use crate::config::retriever::allowed;
 use crate::config::{BrokerConfig, tls};
 use crate::identity::issuer::{Issuer, KeySource};
 use crate::identity::jwt::Expected;
-use crate::identity::web::file_of;
+use crate::web::file_of;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,14 +12,17 @@ use crate::tls::Stores;
 use crate::types::NodeId;
 use std::sync::Arc;
 
-/// Listener for metrics and health checks. This key and the next two are the only ones that Apache Kafka does not have.
+/// Listener for metrics and health checks. This key and the next three are the only ones that Apache Kafka does not have.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
 /// Name of the Kafka listener through which the web page reaches the brokers.
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 /// Whether the web page may make changes.
 pub const HTTP_WRITES: &str = "ottla.http.writes";
+/// URL of the collector to which the metrics of clients are sent.
+const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 5] = [
+const OF_OTHERS: [&str; 6] = [
+    OTLP_ENDPOINT,
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
     HTTP_WRITES,
@@ -162,6 +165,11 @@ impl BrokerConfig {
     /// The listener that the web page has to use. `None` lets the page choose.
     pub fn http_client_listener(&self) -> Option<&str> {
         self.given.get(HTTP_CLIENT_LISTENER).map(|name| name.trim())
+    }
+
+    pub fn otlp_endpoint(&self) -> Option<&str> {
+        let url = self.given.get(OTLP_ENDPOINT).map(|url| url.trim());
+        url.filter(|url| !url.is_empty())
     }
 
     /// Unknown keys. Plug-ins of Kafka would read them, so they only cause a warning.

@@ -275,7 +275,8 @@ pub fn group(live: &LiveConfig, own: &Properties) -> Result<Vec<Entry>, ConfigEr
         add_own(&mut behind, key, own, &value, Source::Group);
         Entry::new(key.name, Some(key), value, behind)
     };
-    Ok(keys::dynamic::GROUP.iter().map(entry).collect())
+    let is_shown = |key: &&Key| !key.is_internal() || own.contains_key(key.name);
+    Ok(keys::dynamic::GROUP.iter().filter(is_shown).map(entry).collect())
 }
 
 /// Describes a client metrics subscription. `own` contains the values that it sets.

@@ -192,6 +192,10 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
+    let key = "errors.deadletterqueue.topic.name";
+    if values.text(key).is_some_and(|name| name.starts_with("__")) {
+        return refuse(format!("{key}: DLQ topic name must not start with '__'"));
+    }
     Ok(())
 }
 

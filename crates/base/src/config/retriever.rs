@@ -5,8 +5,8 @@ use crate::config::{BrokerConfig, ConfigError, Properties, java_options, keys, t
 use crate::identity::assertion::{Assertion, Signing};
 use crate::identity::retriever::{Endpoint, Grant, Retriever};
 use crate::identity::wallet::{Refresh, Wallet};
-use crate::identity::web::{Patience, file_of, has_scheme};
 use crate::json::Json;
+use crate::web::{Patience, file_of, has_scheme};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,11 +1,12 @@
 //! Public keys of identity providers, which sign OAuth tokens. The keys are read from a file or over HTTP, and cached.
 
 use crate::identity::jwt::{Bearer, Expected, Keys};
-use crate::identity::{jwt, text_in, web};
+use crate::identity::{jwt, text_in};
 use crate::locks::Mutex;
 use crate::system::{Instant, Next, Worker, may_take_long};
 use crate::tls::TlsSettings;
 use crate::types::Timestamp;
+use crate::web;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -9,7 +9,6 @@ pub(crate) mod issuer;
 pub mod jwt;
 pub mod retriever;
 pub mod wallet;
-pub(crate) mod web;
 
 use std::fs::File;
 use std::io::Read;

@@ -3,12 +3,13 @@
 
 use crate::identity::assertion::Assertion;
 use crate::identity::jwt::Own;
-use crate::identity::web::{HttpResponse, Patience};
-use crate::identity::{text_in, web};
+use crate::identity::text_in;
 use crate::json::Json;
 use crate::system;
 use crate::system::Instant;
 use crate::tls::TlsSettings;
+use crate::web;
+use crate::web::{HttpResponse, Patience};
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use std::path::PathBuf;

@@ -71,7 +71,7 @@ impl Features {
             Feature {
                 name: names::SHARE_VERSION,
                 lowest: 0,
-                highest: 1,
+                highest: 2,
             },
             Feature {
                 name: names::TRANSACTION_VERSION,

@@ -100,7 +100,8 @@ impl SharePartition {
         for Acknowledgement { offsets, kind } in acknowledgements.iter().cloned() {
             match kind {
                 AcknowledgeType::Accept => self.settle(offsets, |_| Some(Delivery::Acknowledged)),
-                AcknowledgeType::Gap | AcknowledgeType::Reject => self.settle(offsets, |_| Some(Delivery::Archived)),
+                AcknowledgeType::Gap => self.settle(offsets, |_| Some(Delivery::Archived)),
+                AcknowledgeType::Reject => self.settle(offsets, |_| Some(Delivery::given_up(true, settings))),
                 AcknowledgeType::Release => self.release(offsets, |_| true, settings),
                 AcknowledgeType::Renew => {
                     let lock = Delivery::Acquired(member.into(), now + settings.lock_duration_ms.into());

@@ -340,11 +340,7 @@ impl Machine for ShareStates {
             },
             _,
         )) = record;
-        let key = ShareKey {
-            group: group_id.clone(),
-            topic_id: *topic_id,
-            partition: *partition,
-        };
+        let key = ShareKey::new(group_id, *topic_id, *partition);
         match record {
             Record::Snapshot(_, Some(value)) => {
                 let state = ShareState {

@@ -12,6 +12,7 @@
 mod acknowledgements;
 mod acquiring;
 mod coordinator;
+mod dead_letters;
 mod partition;
 mod records;
 mod settings;
@@ -22,9 +23,10 @@ mod tests;
 pub use acknowledgements::{AcknowledgeType, Acknowledgement};
 pub use acquiring::{AcquireLimits, Acquired, BatchSpan};
 pub use coordinator::{Command, Reply, ShareStates, StateOperation, TOPIC};
+pub use dead_letters::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
 pub use partition::SharePartition;
 pub use settings::{OffsetReset, ShareSettings};
-pub use state::{ShareState, StateBatch, state_batches};
+pub use state::{AVAILABLE, ShareState, StateBatch, state_batches};
 
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
@@ -39,16 +41,20 @@ pub struct ShareKey {
 }
 
 impl ShareKey {
+    pub fn new(group: &str, topic_id: Uuid, partition: PartitionId) -> ShareKey {
+        ShareKey {
+            group: group.into(),
+            topic_id,
+            partition,
+        }
+    }
+
     /// Reads the text that `Display` writes. The group id may contain colons.
     pub fn parse(text: &str) -> Option<ShareKey> {
         let mut parts = text.rsplitn(3, ':');
         let (partition, topic_id) = (parts.next()?.parse().ok()?, Uuid::parse(parts.next()?)?);
-        let group = parts.next().filter(|group| !group.trim().is_empty())?.into();
-        Some(ShareKey {
-            group,
-            topic_id,
-            partition,
-        })
+        let group = parts.next().filter(|group| !group.trim().is_empty())?;
+        Some(ShareKey::new(group, topic_id, partition))
     }
 }
 

@@ -6,7 +6,7 @@
 //! Changes take effect at once, and are collected for the share coordinator (`take_changes`). The caller confirms an
 //! acknowledgement only after that write has succeeded. If it fails, the caller drops this value and reads the state again.
 
-use crate::share::state::{ACKNOWLEDGED, ARCHIVED, AVAILABLE, merge};
+use crate::share::state::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, merge};
 use crate::share::{ShareSettings, ShareState, StateBatch};
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
@@ -23,6 +23,22 @@ pub(super) enum Delivery {
     Acknowledged,
     /// Rejected, delivered too often, or not a record that a consumer may see.
     Archived,
+    /// Will be archived once its dead letter is written. The reason is not stored, so it is `None` after a load.
+    Archiving {
+        is_rejected: Option<bool>,
+    },
+}
+
+impl Delivery {
+    /// The state of a record that was rejected, or delivered too often.
+    pub(super) fn given_up(is_rejected: bool, settings: &ShareSettings) -> Delivery {
+        if settings.has_dead_letter_topic {
+            let is_rejected = Some(is_rejected);
+            Delivery::Archiving { is_rejected }
+        } else {
+            Delivery::Archived
+        }
+    }
 }
 
 /// Consecutive offsets with the same state.
@@ -88,6 +104,7 @@ impl SharePartition {
             let delivery = match batch.delivery_state {
                 AVAILABLE => Delivery::Available,
                 ACKNOWLEDGED => Delivery::Acknowledged,
+                ARCHIVING => Delivery::Archiving { is_rejected: None },
                 _ => Delivery::Archived,
             };
             partition.extend_to(batch.last_offset + 1, delivery, batch.delivery_count);
@@ -157,7 +174,7 @@ impl SharePartition {
             is_hit(run).then_some(if may_return {
                 Delivery::Available
             } else {
-                Delivery::Archived
+                Delivery::given_up(false, settings)
             })
         });
     }
@@ -173,6 +190,7 @@ impl SharePartition {
                 delivery_state: match delivery {
                     Delivery::Available | Delivery::Acquired(..) => AVAILABLE,
                     Delivery::Acknowledged => ACKNOWLEDGED,
+                    Delivery::Archiving { .. } => ARCHIVING,
                     Delivery::Archived => ARCHIVED,
                 },
                 delivery_count: run.count,

@@ -1,6 +1,7 @@
 //! The configuration of a share group.
 
 use crate::metadata::{ConfigResource, Image, ResourceKind};
+use crate::share::DeadLetterTopic;
 use ottla_base::calendar;
 use ottla_base::config::{BrokerConfig, Properties, group};
 
@@ -27,6 +28,7 @@ pub struct ShareSettings {
     pub max_record_locks: i64,
     pub allows_renewal: bool,
     pub reads_committed: bool,
+    pub has_dead_letter_topic: bool,
     pub offset_reset: OffsetReset,
 }
 
@@ -56,6 +58,7 @@ impl ShareSettings {
                 .as_ref()
                 .is_none_or(|values| values.boolean("share.renew.acknowledge.enable")),
             reads_committed: text("share.isolation.level") == "read_committed",
+            has_dead_letter_topic: DeadLetterTopic::name(id, image).is_some(),
             offset_reset: match reset.strip_prefix("by_duration:") {
                 // A duration that is too long for a number reaches back to the first record.
                 Some(duration) => calendar::duration(duration).map_or(OffsetReset::Earliest, OffsetReset::ByDuration),

@@ -4,8 +4,9 @@ use ottla_base::types::{LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 
 // Kafka's codes for the delivery state. That a record is acquired is never stored.
-pub(super) const AVAILABLE: i8 = 0;
+pub const AVAILABLE: i8 = 0;
 pub(super) const ACKNOWLEDGED: i8 = 2;
+pub(super) const ARCHIVING: i8 = 3;
 pub(super) const ARCHIVED: i8 = 4;
 
 /// The state of a share partition, or a change of it.

@@ -45,7 +45,7 @@ async fn add(
         return ErrorCode::GroupAuthorizationFailed;
     }
     let groups = &coordinators.groups;
-    let image = image_with(cx, metadata, controller, groups.topic()).await;
+    let image = image_with(metadata, controller, groups.topic()).await;
     let Some(partition) = groups.partition_of(&image, &request.group_id) else {
         return ErrorCode::CoordinatorNotAvailable;
     };

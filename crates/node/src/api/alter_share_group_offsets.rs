@@ -2,14 +2,14 @@
 //! are delivered again, with new delivery counts.
 
 use crate::handling::creatable::image_with;
-use crate::handling::share_states::{change_partitions, share_key};
+use crate::handling::share_states::change_partitions;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{PartitionSet, PartitionsChange};
-use ottla_decisions::share::{ShareError, StateOperation, TOPIC};
+use ottla_decisions::share::{ShareError, ShareKey, StateOperation, TOPIC};
 use ottla_schema::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use ottla_schema::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as PartitionResult,
@@ -34,7 +34,7 @@ pub async fn handle(
         }
         let mut offsets = checked(cx, metadata, &request);
         if !partitions_of(&offsets).is_empty() {
-            image_with(cx, metadata, controller, TOPIC).await;
+            image_with(metadata, controller, TOPIC).await;
         }
         reset(coordinators, &request.group_id, &mut offsets).await?;
         Ok(offsets)
@@ -116,7 +116,7 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
             if let Err(error) = coordinators
                 .sharing
                 .states
-                .ask(&share_key(group, *topic_id, *index), operation)
+                .ask(&ShareKey::new(group, *topic_id, *index), operation)
                 .await
             {
                 *offset = Err(error);

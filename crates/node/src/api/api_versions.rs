@@ -6,8 +6,8 @@
 //! Clients may send this request before they have authenticated, and it needs no permission.
 
 use crate::api::envelope::FORWARDABLE;
-use crate::api::{APIS, IntoOutcome, UNADVERTISED};
-use crate::services::{ControllerAccess, Metadata};
+use crate::api::{APIS, IntoOutcome, TELEMETRY};
+use crate::services::{ControllerAccess, Metadata, Process};
 use crate::session::context::Context;
 use crate::session::outcome::Outcome;
 use ottla_base::protocol::header::Prefix;
@@ -21,6 +21,7 @@ const ANY_NODE: i32 = -1;
 
 pub async fn handle(
     cx: &Context,
+    process: &Process,
     metadata: &Metadata,
     controller: &ControllerAccess,
     request: ApiVersionsRequest,
@@ -57,7 +58,7 @@ pub async fn handle(
             min_version_level: level,
         });
     ApiVersionsResponse {
-        api_keys: api_keys(cx, metadata, controller),
+        api_keys: api_keys(cx, process, metadata, controller),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {
                 name: feature.name.into(),
@@ -89,10 +90,10 @@ fn check(cx: &Context, metadata: &Metadata, request: &ApiVersionsRequest) -> Res
 }
 
 /// The APIs of the client's listener with their versions, sorted by key.
-fn api_keys(cx: &Context, metadata: &Metadata, controller: &ControllerAccess) -> Vec<ApiVersion> {
-    let served = APIS
-        .iter()
-        .filter(|api| api.is_on(cx.peer.controller) && !UNADVERTISED.contains(&api.key));
+fn api_keys(cx: &Context, process: &Process, metadata: &Metadata, controller: &ControllerAccess) -> Vec<ApiVersion> {
+    let served = APIS.iter().filter(|api| {
+        api.is_on(cx.peer.controller) && (process.client_metrics.is_on() || !TELEMETRY.contains(&api.key))
+    });
     let told = served.filter_map(|api| {
         let own = api.versions(metadata);
         // Forwarded requests must also be understood by the controller.

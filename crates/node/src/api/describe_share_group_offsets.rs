@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets (key 90, v0–1): the start offsets of a share group's partitions, and from v1 on their lag.
 
 use crate::handling::once::each_once;
-use crate::handling::share_states::{change_partitions, share_key};
+use crate::handling::share_states::change_partitions;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -79,7 +79,7 @@ async fn describe(
         let topic = image.topic(&topic_name).filter(|_| is_visible);
         for index in each_once(indexes) {
             partitions.push(match topic.filter(|topic| topic.partition(index).is_some()) {
-                Some(topic) => offsets(coordinators, share_key(id, topic.id, index)).await,
+                Some(topic) => offsets(coordinators, ShareKey::new(id, topic.id, index)).await,
                 None if is_visible => unknown(index, Ok(())),
                 None => unknown(index, Err(ErrorCode::TopicAuthorizationFailed.into())),
             });

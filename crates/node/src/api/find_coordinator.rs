@@ -135,7 +135,7 @@ async fn find(
             .ok_or(ErrorCode::InvalidRequest)?,
         _ => return Err(ErrorCode::InvalidRequest),
     };
-    let image = image_with(cx, metadata, controller, topic).await;
+    let image = image_with(metadata, controller, topic).await;
     let partition = match kind {
         TRANSACTION => transactions.partition_of(&image, name),
         SHARE => ShareKey::parse(name).and_then(|key| coordinators.shares.partition_of(&image, &key)),

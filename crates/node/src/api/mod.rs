@@ -238,7 +238,7 @@ apis! {
     Broker metadata(metadata, controller) metadata_request::MetadataRequest 0..=13;
     Both sasl_handshake() sasl_handshake_request::SaslHandshakeRequest 0..=1;
     Both sasl_authenticate() sasl_authenticate_request::SaslAuthenticateRequest 0..=2;
-    Both api_versions(metadata, controller) api_versions_request::ApiVersionsRequest 0..=5;
+    Both api_versions(process, metadata, controller) api_versions_request::ApiVersionsRequest 0..=5;
     Both create_topics(controller) create_topics_request::CreateTopicsRequest 2..=7;
     Both delete_topics(controller) delete_topics_request::DeleteTopicsRequest 1..=6;
     Broker delete_records(metadata, partitions) delete_records_request::DeleteRecordsRequest 0..=2;
@@ -326,9 +326,9 @@ apis! {
 /// API keys with their last unstable version, which Kafka may still change: InitProducerId v6 (KIP-939).
 const UNSTABLE: &[(i16, i16)] = &[(22, 6)];
 
-/// API keys that are served but not listed by ApiVersions: GetTelemetrySubscriptions and PushTelemetry, as in Kafka
-/// without a plugin for client metrics.
-pub(crate) const UNADVERTISED: &[i16] = &[71, 72];
+/// GetTelemetrySubscriptions and PushTelemetry. They are always served, but ApiVersions lists them only if the metrics
+/// are exported, as in Kafka.
+pub(crate) const TELEMETRY: &[i16] = &[71, 72];
 
 /// Return value of a handler: usually just the response `T`.
 trait IntoOutcome<T> {

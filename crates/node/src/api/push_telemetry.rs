@@ -1,11 +1,12 @@
-//! PushTelemetry (key 72, v0): receives metrics of a client (KIP-714) and discards them.
+//! PushTelemetry (key 72, v0): receives metrics of a client (KIP-714), and exports them.
 //!
-//! The request is still checked against the client's subscription, so that the client gets the errors on which the
-//! protocol relies.
+//! Without an exporter the request is still checked against the client's subscription, as in Kafka without a plugin.
 
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;
 use crate::session::telemetry::Subscription;
+use crate::telemetry::Sender;
+use ottla_base::record::compress::{Codec, decompress};
 use ottla_base::types::ErrorCode;
 use ottla_schema::push_telemetry_request::PushTelemetryRequest;
 use ottla_schema::push_telemetry_response::PushTelemetryResponse;
@@ -16,12 +17,29 @@ pub async fn handle(
     metadata: &Metadata,
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
-    let subscription = Subscription::of(cx, &metadata.image(), request.client_instance_id);
-    let most_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
-    let now = process.clock.uptime();
-    let pushed = cx.peer.reporter.push(now, &request, &subscription, most_bytes);
     PushTelemetryResponse {
-        error_code: pushed.err().map_or(0, ErrorCode::code),
+        error_code: push(cx, process, metadata, &request).err().map_or(0, ErrorCode::code),
         ..PushTelemetryResponse::default()
     }
+}
+
+fn push(cx: &Context, process: &Process, metadata: &Metadata, request: &PushTelemetryRequest) -> Result<(), ErrorCode> {
+    let subscription = Subscription::of(cx, &metadata.image(), request.client_instance_id);
+    let most_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
+    let (reporter, now) = (&cx.peer.reporter, process.clock.uptime());
+    let connection = reporter.push(now, request, &subscription, most_bytes)?;
+    if request.metrics.is_empty() || !process.client_metrics.is_on() {
+        return Ok(());
+    }
+    let codec = Codec::from_id(request.compression_type.into()).ok_or(ErrorCode::UnsupportedCompressionType)?;
+    let metrics = decompress(codec, &request.metrics, most_bytes).map_err(|_| ErrorCode::InvalidRecord)?;
+    let sender = Sender {
+        instance: request.client_instance_id,
+        principal: cx.peer.principal.to_string(),
+        details: reporter.details(cx.client_id.as_deref()),
+        subscribed: &subscription.metrics,
+        interval_ms: subscription.interval_ms,
+        connection,
+    };
+    process.client_metrics.export(&sender, &metrics, now)
 }

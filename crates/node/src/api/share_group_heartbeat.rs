@@ -41,7 +41,7 @@ pub async fn handle(
             to_initialize,
         }) => {
             if !to_initialize.partitions.is_empty() {
-                image_with(cx, metadata, controller, TOPIC).await;
+                image_with(metadata, controller, TOPIC).await;
                 coordinators
                     .sharing
                     .initialize(coordinators.groups.clone(), group, to_initialize);

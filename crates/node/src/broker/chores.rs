@@ -73,6 +73,9 @@ pub fn start(
     chores.spawn(critical_task::watch("the ending of transactions that hang", hanging));
     let pruning = services.coordinators.shares.clone().prune_regularly(stop.clone());
     chores.spawn(critical_task::watch("pruning the states of share groups", pruning));
+    if let Some(forwarding) = services.process.client_metrics.forwarding(stop.clone()) {
+        chores.spawn(forwarding);
+    }
     chores.spawn(memory::run(stop.clone()));
     let cordoned = tell_cordoned(services.clone(), lifecycle.clone(), stop);
     chores.spawn(critical_task::watch(

@@ -51,14 +51,25 @@ impl ShareCoordinators {
         key: &ShareKey,
         operation: StateOperation,
     ) -> Result<ShareState, ShareError> {
-        match self
-            .topic
-            .run(image, &key.to_string(), Command::On(key.clone(), operation))
-            .await?
-        {
-            Reply::State(result) => result,
-            Reply::Snapshots(..) => Err(ErrorCode::UnknownServerError.into()),
+        let index = self.partition_of(image, key).ok_or(ErrorCode::NotCoordinator)?;
+        let initializes = matches!(operation, StateOperation::Initialize { .. });
+        let command = Command::On(key.clone(), operation);
+        let Reply::State(result) = self.topic.coordinators.run(index, command).await? else {
+            return Err(ErrorCode::UnknownServerError.into());
+        };
+        let known = image.topic(TOPIC).and_then(|topic| topic.partition(index));
+        // A group never creates a state twice. If a power failure took it, the share partition could not be read any more.
+        if initializes && result.is_ok() && known.is_some_and(|known| known.replicas.len() == 1) {
+            self.flush(index).await?;
         }
+        result
+    }
+
+    async fn flush(&self, index: PartitionId) -> Result<(), ErrorCode> {
+        let shard = self.topic.coordinators.shard(index).ok_or(ErrorCode::NotCoordinator)?;
+        let (partition, now) = (shard.partition.clone(), self.host.clock.now());
+        let flushing = system::spawn_blocking(move || partition.flush(now).map_err(|rejection| rejection.code));
+        flushing.await.unwrap_or(Err(ErrorCode::UnknownServerError))
     }
 
     /// Starts and stops coordinators after a change of the partition leaders.
@@ -110,16 +121,14 @@ impl ShareCoordinators {
                 break;
             }
         }
+        // The new log start offset is flushed, so the snapshots must be on the disk before it.
+        self.flush(index).await?;
         // Under another leader, the log may have been truncated meanwhile.
         if coordinators.epoch(index) != Some(shard.epoch) {
             return Err(ErrorCode::NotCoordinator);
         }
-        let (partition, now) = (shard.partition.clone(), self.host.clock.now());
-        let deleting = system::spawn_blocking(move || {
-            // The new log start offset is flushed, so the snapshots must be on the disk before it.
-            partition.flush(now).map_err(|rejection| rejection.code)?;
-            partition.delete_records(obsolete).map(|_| end)
-        });
+        let partition = shard.partition.clone();
+        let deleting = system::spawn_blocking(move || partition.delete_records(obsolete).map(|_| end));
         deleting.await.unwrap_or(Err(ErrorCode::UnknownServerError))
     }
 }

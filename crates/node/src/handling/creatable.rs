@@ -1,7 +1,6 @@
 //! Settings of topics that are created automatically. Internal topics get the settings that their coordinators need.
 
 use crate::services::{ControllerAccess, Metadata};
-use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
 use ottla_decisions::metadata::Image;
@@ -93,13 +92,13 @@ fn to_short(value: i32) -> i16 {
 
 /// Creates an internal topic if it does not exist yet, and returns the current metadata. The topic is missing there if
 /// it could not be created in time.
-pub async fn image_with(cx: &Context, metadata: &Metadata, controller: &ControllerAccess, topic: &str) -> Arc<Image> {
+pub async fn image_with(metadata: &Metadata, controller: &ControllerAccess, topic: &str) -> Arc<Image> {
     let image = metadata.image();
     if image.topic(topic).is_some() {
         return image;
     }
     let topic = creatable(&metadata.config(), topic.into());
-    controller.create_internal_topic(cx, topic).await;
+    controller.create_internal_topic(topic).await;
     metadata.image()
 }
 

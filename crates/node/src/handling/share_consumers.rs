@@ -99,11 +99,7 @@ impl<'a> ShareConsumer<'a> {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        Ok(ShareKey {
-            group: self.key.group.clone(),
-            topic_id,
-            partition,
-        })
+        Ok(ShareKey::new(&self.key.group, topic_id, partition))
     }
 
     /// Applies the acknowledgements at once. The future resolves when they are stored, with the result for each partition.

@@ -50,17 +50,8 @@ impl<'a> StateRequest<'a> {
         }
         self.coordinators
             .shares
-            .run(&self.image, &share_key(self.group, topic_id, partition), operation)
+            .run(&self.image, &ShareKey::new(self.group, topic_id, partition), operation)
             .await
-    }
-}
-
-pub fn share_key(group: &CompactString, topic_id: Uuid, partition: PartitionId) -> ShareKey {
-    let group = group.clone();
-    ShareKey {
-        group,
-        topic_id,
-        partition,
     }
 }
 
@@ -102,7 +93,7 @@ async fn delete_topic(
         coordinators
             .sharing
             .states
-            .ask(&share_key(group, topic_id, index), StateOperation::Delete)
+            .ask(&ShareKey::new(group, topic_id, index), StateOperation::Delete)
             .await?;
     }
     Ok(())

@@ -4,11 +4,12 @@
 //! Begin with `answer`, which maps paths to responses. `http` is the server.
 //!
 //! - The metrics are collected for each request, from the state of this node, so they need no login: `broker`,
-//!   `controller`, `groups`, `process`, `quotas`, `requests` and `topics` write them through `exposition`.
+//!   `clients`, `controller`, `groups`, `process`, `quotas`, `requests` and `topics` write them through `exposition`.
 //! - The page (`page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
 //!   password, so it shows only what ACLs allow that user to see.
 
 mod broker;
+mod clients;
 mod controller;
 mod exposition;
 mod groups;
@@ -139,6 +140,7 @@ async fn metrics(watched: Arc<Watched>) -> Response {
                 &mut exposition,
             );
         }
+        clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
         process::write(watched.idle_share(), &mut exposition);
         exposition.into_text()
     });

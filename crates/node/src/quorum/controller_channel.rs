@@ -6,7 +6,7 @@
 use crate::quorum::active_controller::Stopped;
 use crate::quorum::remote_controller::RemoteController;
 use crate::quorum::replica::QuorumHandle;
-use ottla_decisions::controller::{Controller, Moment, Refusal};
+use ottla_decisions::controller::{Caller, Controller, Moment, Refusal};
 use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use ottla_schema::alter_partition_request::AlterPartitionRequest;
@@ -17,6 +17,8 @@ use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
 use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
+use ottla_schema::create_topics_request::CreateTopicsRequest;
+use ottla_schema::create_topics_response::CreateTopicsResponse;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -50,6 +52,8 @@ pub trait ControllerChannel: Send + Sync {
         &self,
         request: AllocateProducerIdsRequest,
     ) -> ResponseFuture<'_, AllocateProducerIdsResponse>;
+    /// Creates topics that the broker itself needs.
+    fn create_topics(&self, request: CreateTopicsRequest) -> ResponseFuture<'_, CreateTopicsResponse>;
 }
 
 /// Sends requests to the controller in the same process. The lock on the log dir guarantees that no older incarnation
@@ -61,6 +65,7 @@ pub struct LocalChannel {
 /// Within one process, both sides use the newest versions.
 const REGISTRATION_VERSION: i16 = 4;
 const ALTER_PARTITION_VERSION: i16 = 3;
+const CREATE_TOPICS_VERSION: i16 = 7;
 
 impl LocalChannel {
     pub fn new(quorum: QuorumHandle) -> LocalChannel {
@@ -148,6 +153,13 @@ impl ControllerChannel for LocalChannel {
             Ok(unwrap(allocate.await?, refuse))
         })
     }
+
+    fn create_topics(&self, request: CreateTopicsRequest) -> ResponseFuture<'_, CreateTopicsResponse> {
+        let create = move |controller: &Controller, moment: &mut Moment<'_>| {
+            controller.create_topics(moment, &Caller::any(CREATE_TOPICS_VERSION), &request)
+        };
+        Box::pin(async move { Ok(self.quorum.submit(create).await.map_err(|_| Unreachable)?.reply) })
+    }
 }
 
 /// Sends each request to the controller that is active at that moment.
@@ -191,5 +203,9 @@ impl ControllerChannel for ActiveChannel {
         request: AllocateProducerIdsRequest,
     ) -> ResponseFuture<'_, AllocateProducerIdsResponse> {
         self.active().allocate_producer_ids(request)
+    }
+
+    fn create_topics(&self, request: CreateTopicsRequest) -> ResponseFuture<'_, CreateTopicsResponse> {
+        self.active().create_topics(request)
     }
 }

@@ -180,11 +180,6 @@ impl RemoteController {
         }
     }
 
-    /// Creates topics that this broker itself needs.
-    pub async fn create_topics(&self, request: &CreateTopicsRequest) -> io::Result<CreateTopicsResponse> {
-        self.forwarding.call(request).await
-    }
-
     /// Registers the controller of this node with the active one.
     pub async fn register_controller(
         &self,
@@ -341,5 +336,9 @@ impl ControllerChannel for RemoteController {
         request: AllocateProducerIdsRequest,
     ) -> ResponseFuture<'_, AllocateProducerIdsResponse> {
         Box::pin(self.ask(&self.partitions, request))
+    }
+
+    fn create_topics(&self, request: CreateTopicsRequest) -> ResponseFuture<'_, CreateTopicsResponse> {
+        Box::pin(self.ask(&self.forwarding, request))
     }
 }

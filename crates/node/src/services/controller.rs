@@ -118,21 +118,19 @@ impl ControllerAccess {
     }
 
     /// Creates a topic that this broker itself needs, so the permissions of the client do not matter.
-    pub async fn create_internal_topic(&self, cx: &Context, topic: CreatableTopic) {
+    pub async fn create_internal_topic(&self, topic: CreatableTopic) {
         let request = CreateTopicsRequest {
             topics: vec![topic],
             timeout_ms: self.metadata.config().request_timeout_ms(),
             ..CreateTopicsRequest::default()
         };
         let creating = async {
-            if self.forwards(cx) {
-                return self.remote.create_topics(&request).await.is_ok();
-            }
-            let own = Context {
-                access: None,
-                ..cx.clone()
-            };
-            self.control_as(&own, CREATE_TOPICS_VERSION, request).await.is_ok()
+            let answer = self.channel.create_topics(request).await.ok()?;
+            let created = answer.topics.first().filter(|topic| topic.error_code == 0)?;
+            self.metadata
+                .published
+                .wait_until(|image| image.topic_id(&created.name))
+                .await
         };
         let _ = timeout(CREATION_PATIENCE, creating).await;
     }

@@ -55,7 +55,7 @@ impl Coordination {
         let groups = Arc::new(GroupCoordinators::new(&host));
         let transactions = Arc::new(TransactionCoordinators::new(&host));
         let shares = Arc::new(ShareCoordinators::new(&host));
-        let sharing = Arc::new(Sharing::new(&host, shares.clone()));
+        let sharing = Arc::new(Sharing::new(&host, shares.clone(), channel.clone()));
         let (published, config) = (host.published.clone(), metadata.config_source());
         let markers = MarkerWriter {
             host,

@@ -17,6 +17,7 @@ use crate::session::logins::Logins;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
+use crate::telemetry::ClientMetrics;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::loggers::Loggers;
 use ottla_base::types::Uuid;
@@ -33,8 +34,7 @@ pub struct Services {
     pub security: ClientSecurity,
 }
 
-/// What belongs to this process and not to the cluster: its clock, its random ids, its log levels and the
-/// times of its requests.
+/// The services of this process alone: its clock, its random ids, its log levels and its metrics.
 pub struct Process {
     pub clock: SharedClock,
     /// Returns a new random id.
@@ -42,6 +42,7 @@ pub struct Process {
     pub loggers: Box<dyn Loggers + Send + Sync>,
     /// `None` if there is no HTTP listener that could report them.
     pub request_times: Option<RequestTimes>,
+    pub client_metrics: ClientMetrics,
 }
 
 /// Decides which clients may log in, what they may do, and how much of this node they may use.

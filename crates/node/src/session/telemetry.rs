@@ -1,7 +1,6 @@
 //! Client metrics subscriptions (KIP-714): which metrics each client should push, and how often.
 //!
-//! Kafka passes the metrics to a plugin. Without a plugin, Kafka does not advertise these APIs but still serves them,
-//! and so does this broker.
+//! The room `telemetry` exports what they push.
 
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -13,7 +12,7 @@ use ottla_decisions::metadata::{Image, ResourceKind};
 use ottla_schema::push_telemetry_request::PushTelemetryRequest;
 use regex::RegexBuilder;
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Name that stands for all metrics.
 const ALL: &str = "*";
@@ -116,6 +115,8 @@ struct Instance {
     is_last_push: bool,
     /// Whether the client may ask for its subscription again at once, because its last push did not match it.
     is_outdated: bool,
+    /// Dropped when the connection ends, or when it is used for another instance.
+    presence: Arc<()>,
 }
 
 impl Instance {
@@ -159,14 +160,24 @@ impl Reporter {
         Ok(())
     }
 
-    /// Checks a PushTelemetry request.
+    /// The client id and the software of the client, by the names that subscriptions use for them.
+    pub fn details(&self, client_id: Option<&str>) -> Vec<(&'static str, CompactString)> {
+        let client_id = client_id.unwrap_or_default().chars().take(LONGEST_NAME).collect();
+        let software = self.software.get().into_iter().flatten().cloned();
+        let software = ["client_software_name", "client_software_version"]
+            .into_iter()
+            .zip(software);
+        [("client_id", client_id)].into_iter().chain(software).collect()
+    }
+
+    /// Checks a PushTelemetry request. The result can be upgraded as long as this client instance is connected.
     pub fn push(
         &self,
         now: Uptime,
         request: &PushTelemetryRequest,
         subscription: &Subscription,
         most_bytes: usize,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<Weak<()>, ErrorCode> {
         if [Uuid::ZERO, Uuid::ONE].contains(&request.client_instance_id) {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -194,7 +205,7 @@ impl Reporter {
         };
         last.is_outdated = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType].contains(&error);
         match error {
-            ErrorCode::None => Ok(()),
+            ErrorCode::None => Ok(Arc::downgrade(&last.presence)),
             error => Err(error),
         }
     }

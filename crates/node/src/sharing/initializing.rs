@@ -41,52 +41,70 @@ impl Sharing {
                 let command = Command::SharePartitions(group.clone(), change);
                 groups.run(&this.host.published.image(), &group, command).await
             };
-            let reservation = this.reserve(&group);
-            // Another task may have finished since the heartbeat, and consumers may use its states already.
-            let is_complete = match (&reservation, tell(PartitionsChange::List).await) {
-                (Ok(_), Ok(Reply::SharePartitions(Ok(known)))) => {
-                    let mut done = PartitionSet::new();
-                    let result = this
-                        .initialize_each(&group, &wanted, &known.partitions, &mut done)
-                        .await;
-                    let _ = tell(PartitionsChange::Initialized(done)).await;
-                    result
-                        .inspect_err(|error| {
-                            info!("share group {group} has to wait for its partitions: {}", error.message)
-                        })
-                        .is_ok()
+            let initializing = async {
+                let _reservation = this.reserve(&group).ok()?;
+                // Another task may have finished since the heartbeat, and consumers may use its states already.
+                let Ok(Reply::SharePartitions(Ok(known))) = tell(PartitionsChange::List).await else {
+                    return None;
+                };
+                let (done, failure) = this.initialize_each(&group, &wanted, &known.partitions).await;
+                let _ = tell(PartitionsChange::Initialized(done)).await;
+                if let Some(error) = failure {
+                    info!(
+                        "share group {group} has to wait for some of its partitions: {}",
+                        error.message
+                    );
+                    return None;
                 }
-                _ => false,
+                Some(())
             };
-            if !is_complete {
+            if initializing.await.is_none() {
                 let _ = tell(PartitionsChange::NotInitialized).await;
             }
         });
     }
 
+    /// Returns the partitions that have a state now, and the error of one that has not.
     async fn initialize_each(
         &self,
         group: &CompactString,
         wanted: &SharePartitions,
         known: &PartitionSet,
-        done: &mut PartitionSet,
-    ) -> Result<(), ShareError> {
-        let operation = StateOperation::Initialize {
-            state_epoch: wanted.epoch,
-            start_offset: -1,
-        };
+    ) -> (PartitionSet, Option<ShareError>) {
+        let (mut done, mut failure) = (PartitionSet::new(), None);
         for (topic_id, partitions) in &wanted.partitions {
             let is_new = |index: &&PartitionId| !known.get(topic_id).is_some_and(|known| known.contains(index));
             for partition in partitions.iter().filter(is_new) {
-                let key = ShareKey {
-                    group: group.clone(),
-                    topic_id: *topic_id,
-                    partition: *partition,
-                };
-                self.states.ask(&key, operation.clone()).await?;
-                done.entry(*topic_id).or_default().insert(*partition);
+                let key = ShareKey::new(group, *topic_id, *partition);
+                match self.initialize_one(&key, wanted.epoch, failure.is_none()).await {
+                    Ok(()) => drop(done.entry(*topic_id).or_default().insert(*partition)),
+                    Err(error) => failure = Some(error),
+                }
             }
         }
-        Ok(())
+        (done, failure)
+    }
+
+    /// Without `may_wait`, a coordinator that is not available is not asked again, so that it does not hold up the others.
+    async fn initialize_one(&self, key: &ShareKey, state_epoch: i32, may_wait: bool) -> Result<(), ShareError> {
+        let ask = async |operation| {
+            if may_wait {
+                self.states.ask(key, operation).await
+            } else {
+                self.states.ask_once(key, operation).await
+            }
+        };
+        // The group may have lost the record that names this state. A new state would skip or repeat records.
+        let stored = ask(StateOperation::ReadSummary).await?;
+        if stored.start_offset >= 0 || stored.state_epoch > state_epoch {
+            return Ok(());
+        }
+        let start_offset = -1;
+        ask(StateOperation::Initialize {
+            state_epoch,
+            start_offset,
+        })
+        .await
+        .map(drop)
     }
 }

@@ -2,8 +2,10 @@
 //!
 //! `ottla_decisions::share` decides; this room adds tasks, timers, logs and other brokers. Begin with `partition.rs`, which
 //! loads a share partition and stores its changes through `state_client.rs`. `fetching.rs` acquires records for a
-//! ShareFetch, and `sessions.rs` remembers which partitions each consumer reads.
+//! ShareFetch, and `sessions.rs` remembers which partitions each consumer reads. `dead_letters.rs` reports the records
+//! that a group gives up.
 
+mod dead_letters;
 mod fetching;
 mod initializing;
 mod partition;
@@ -17,6 +19,7 @@ pub use state_client::StateClient;
 
 use crate::coordinator::Host;
 use crate::coordinator::shares::ShareCoordinators;
+use crate::quorum::controller_channel::ControllerChannel;
 use crate::sharing::partition::LedPartition;
 use crate::sharing::sessions::Sessions;
 use compact_str::CompactString;
@@ -35,6 +38,8 @@ pub type TopicPartition = (Uuid, PartitionId);
 pub struct Sharing {
     host: Host,
     pub states: StateClient,
+    /// Creates dead-letter topics.
+    controller: Arc<dyn ControllerChannel>,
     /// The share partitions that sessions use, or that still have locks or changes to store.
     partitions: Mutex<HashMap<ShareKey, Arc<LedPartition>>>,
     sessions: Mutex<Sessions>,
@@ -45,10 +50,11 @@ pub struct Sharing {
 
 impl Sharing {
     /// Must be called within a tokio runtime.
-    pub fn new(host: &Host, coordinators: Arc<ShareCoordinators>) -> Sharing {
+    pub fn new(host: &Host, coordinators: Arc<ShareCoordinators>, controller: Arc<dyn ControllerChannel>) -> Sharing {
         Sharing {
             host: host.clone(),
             states: StateClient::new(host.clone(), coordinators),
+            controller,
             partitions: Mutex::default(),
             sessions: Mutex::default(),
             reserved: Mutex::default(),
@@ -77,7 +83,11 @@ impl Sharing {
         outdated.inspect(|outdated| outdated.fail(ErrorCode::NotLeaderOrFollower.into()));
         let this = self.clone();
         self.runtime.spawn(async move {
-            partition.serve(&this).await;
+            tokio::select! {
+                biased;
+                () = partition.serve(&this) => {}
+                () = dead_letters::forward(&this, &partition) => {}
+            }
             let mut partitions = this.partitions.lock();
             if partitions
                 .get(&partition.key)

@@ -3,7 +3,7 @@
 //! There is one write at a time. It contains all changes since the last one, so many acknowledgements share a write. If it
 //! fails, the share partition is dropped, and the next fetch loads it again from what was stored.
 //!
-//! Nobody tells the leader when the offsets of a group are reset or deleted. So the task compares its state with the stored
+//! The leader gets no message when the offsets of a group are reset or deleted. So the task compares its state with the stored
 //! one when a consumer begins to read, and before the first write after a pause.
 
 use crate::replication::partition::{Partition, Upto};
@@ -32,6 +32,8 @@ pub struct LedPartition {
     pub(super) waiters: Waiters,
     /// Wakes the task.
     has_work: Notify,
+    /// Wakes the sender of dead letters.
+    pub(super) has_dead_letters: Notify,
     /// The number of writes that have succeeded, or the error with which this share partition has ended.
     stored: watch::Sender<Result<u64, ShareError>>,
 }
@@ -116,6 +118,7 @@ impl LedPartition {
             state: Mutex::new(state),
             waiters: Waiters::default(),
             has_work: Notify::new(),
+            has_dead_letters: Notify::new(),
             stored: watch::Sender::new(Ok(0)),
         });
         (partition.clone(), Lease(partition))
@@ -275,11 +278,15 @@ impl LedPartition {
             return Step::Check;
         }
         state.next_expiry = records.next_expiry();
+        let has_dead_letters = records.has_dead_letters();
+        if has_dead_letters {
+            self.has_dead_letters.notify_one();
+        }
         if let Some(change) = records.take_changes() {
             state.writes += 1;
             return Step::Write(change);
         }
-        if state.leases == 0 && state.next_expiry.is_none() {
+        if state.leases == 0 && state.next_expiry.is_none() && !has_dead_letters {
             state.records = Err(ErrorCode::UnknownTopicOrPartition.into());
             return Step::End;
         }

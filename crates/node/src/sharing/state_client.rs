@@ -82,7 +82,7 @@ impl StateClient {
         }
     }
 
-    async fn ask_once(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
+    pub(super) async fn ask_once(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
         let image = self.host.published.image();
         let Some(index) = self.here.partition_of(&image, key) else {
             // Without the topic there are no states.
@@ -187,7 +187,12 @@ impl StateClient {
         Ok(found.offset)
     }
 
-    async fn send<Q: Request>(&self, broker: NodeId, version: i16, request: &Q) -> Result<Q::Answer, ErrorCode> {
+    pub(super) async fn send<Q: Request>(
+        &self,
+        broker: NodeId,
+        version: i16,
+        request: &Q,
+    ) -> Result<Q::Answer, ErrorCode> {
         let new_pool = || {
             let (permits, idle) = (Semaphore::new(CONNECTIONS), Mutex::default());
             Arc::new(Pool { permits, idle })

@@ -9,6 +9,11 @@ keys! { GROUP:
         "Heartbeat interval that members are told.";
     "consumer.session.timeout.ms" Int = "45000", AtLeast(1), Medium, From(&[("group.consumer.session.timeout.ms", 1)]),
         "A member that is silent for longer is removed.";
+    // Two keys of Kafka 4.4. As internal ones they are shown only if they are set, so descriptions equal those of 4.3.
+    "errors.deadletterqueue.copy.record.enable" Boolean = "false", Any, Internal, Own,
+        "Whether dead letters have the key and the value of their record.";
+    "errors.deadletterqueue.topic.name" String = "", Any, Internal, Own,
+        "The topic for the records that a share group gives up; empty for none.";
     "share.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, From(&[("group.share.assignment.interval.ms", 1)]),
         "Shortest time between two assignments of the group.";
     "share.auto.offset.reset" String = "latest", OffsetReset, Medium, Own,

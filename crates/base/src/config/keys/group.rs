@@ -91,6 +91,11 @@ keys! { GROUP:
         "Most share sessions of this broker.";
     "group.share.initialize.retry.interval.ms" Int = "30000", AtLeast(1), Internal, ReadOnly,
         "Wait before the state of a share partition is initialised again.";
+    // Two keys of Kafka 4.4. As internal ones they are shown only if they are set, so descriptions equal those of 4.3.
+    "errors.deadletterqueue.auto.create.topics.enable" Boolean = "false", Any, Internal, ClusterWide,
+        "Whether the dead-letter topics of share groups are created when they are needed.";
+    "errors.deadletterqueue.topic.name.prefix" String = "dlq.", Any, Internal, ClusterWide,
+        "The names of dead-letter topics must begin with this.";
     "group.share.persister.class.name" String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Internal, ReadOnly,
         "Class that stores the state of share groups; only the default one exists here.";
     "group.streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,

@@ -87,8 +87,8 @@ mod tests {
     #[test]
     fn every_key_is_declared_once() {
         assert_eq!(broker_keys().count(), BY_NAME.len());
-        assert_eq!(broker_keys().count(), 360);
-        assert_eq!(topic::TOPIC.len(), 34);
+        assert_eq!(broker_keys().count(), 362);
+        assert_eq!(topic::TOPIC.len(), 35);
     }
 
     #[test]

@@ -15,6 +15,9 @@ keys! { TOPIC:
         "Level for zstd.";
     "delete.retention.ms" Long = "86400000", AtLeast(0), Medium, From(&[("log.cleaner.delete.retention.ms", 1)]),
         "How long tombstones of a compacted topic are kept.";
+    // A key of Kafka 4.4. As an internal one it is shown only if it is set, so descriptions equal those of 4.3.
+    "errors.deadletterqueue.group.enable" Boolean = "false", Any, Internal, Own,
+        "Whether share groups may write their dead letters to this topic.";
     "file.delete.delay.ms" Long = "60000", AtLeast(0), Medium, From(&[("log.segment.delete.delay.ms", 1)]),
         "Wait before a deleted file leaves the disk.";
     "flush.messages" Long = "9223372036854775807", AtLeast(1), Medium, From(&[("log.flush.interval.messages", 1)]),

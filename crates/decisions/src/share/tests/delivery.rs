@@ -130,3 +130,33 @@ fn aborted_compacted_and_deleted_records_are_passed_over() {
         [(8_500..8_510, 1)]
     );
 }
+
+#[test]
+fn given_up_records_hold_the_start_offset_until_their_dead_letters_are_written() {
+    let settings = ShareSettings {
+        has_dead_letter_topic: true,
+        delivery_count_limit: 2,
+        ..settings()
+    };
+    let (mut partition, log) = (fresh(), log(10));
+    let mut deliver = |reports: &[(Range<Offset>, AcknowledgeType)]| {
+        fetch(&mut partition, &log, limits("a", 10), &settings);
+        let reports = reports.iter().cloned();
+        let reports = Vec::from_iter(reports.map(|(offsets, kind)| Acknowledgement { offsets, kind }));
+        assert_eq!(partition.acknowledge("a", &reports, Uptime(0), &settings), Ok(()));
+    };
+    deliver(&[(0..1, Reject), (1..2, Release), (2..10, Accept)]);
+    deliver(&[(1..2, Release)]);
+    let stored = partition.take_changes().unwrap();
+    assert_eq!((stored.start_offset, stored.delivery_complete_count), (0, 8));
+    for mut partition in [partition, SharePartition::new(&stored, 1, 0)] {
+        assert_eq!(fetch(&mut partition, &log, limits("a", 10), &settings), []);
+        let letters = partition.dead_letters(9, &settings);
+        let told = letters
+            .iter()
+            .map(|one| (one.offset, one.delivery_count, one.is_rejected));
+        assert_eq!(Vec::from_iter(told), [(0, 1, true), (1, 2, false)]);
+        partition.archive(letters.iter());
+        assert_eq!(partition.take_changes().unwrap().start_offset, 10);
+    }
+}

@@ -12,6 +12,7 @@ use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_schema::create_topics_response::CreateTopicsResponse;
 use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
 
 fn timing() -> Timing {
@@ -53,6 +54,10 @@ impl ControllerChannel for Deaf {
         request: AllocateProducerIdsRequest,
     ) -> ResponseFuture<'_, AllocateProducerIdsResponse> {
         self.inner.allocate_producer_ids(request)
+    }
+
+    fn create_topics(&self, request: CreateTopicsRequest) -> ResponseFuture<'_, CreateTopicsResponse> {
+        self.inner.create_topics(request)
     }
 }
 

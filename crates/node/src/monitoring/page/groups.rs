@@ -1,10 +1,11 @@
-//! Consumer groups with their members and their lag.
+//! Groups of all types with their members and their lag.
 //!
 //! Each coordinator is asked for all its groups at once, so the number of requests does not grow with that of the
 //! groups.
 
 use crate::monitoring::http::Response;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of};
+use crate::monitoring::page::share_groups::{self, Progress, SharePartitions};
 use crate::monitoring::page::{Answer, optional};
 use compact_str::CompactString;
 use ottla_base::json::Json;
@@ -21,6 +22,8 @@ use ottla_schema::list_groups_request::ListGroupsRequest;
 use ottla_schema::list_groups_response::{ListGroupsResponse, ListedGroup};
 use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_schema::offset_fetch_response::OffsetFetchResponse;
+use ottla_schema::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_schema::share_group_describe_response::ShareGroupDescribeResponse;
 use ottla_schema::wire::Reader;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +38,8 @@ struct Group {
     coordinator: NodeId,
     members: Vec<Member>,
     committed: Offsets,
+    /// Share groups have these instead of committed offsets.
+    shared: SharePartitions,
 }
 
 struct Member {
@@ -56,17 +61,23 @@ pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
     Ok(Json::of([("groups", Json::List(summaries.collect()))]))
 }
 
-/// One group with its members and its offsets.
-pub async fn describe(cluster: &mut Cluster, id: &str) -> Answer {
-    let (groups, ends) = survey(cluster, Some(id)).await?;
+/// One group with its members and its offsets. `with_states`: whether the viewer may read the states of share partitions.
+pub async fn describe(cluster: &mut Cluster, id: &str, with_states: bool) -> Answer {
+    let (mut groups, ends) = survey(cluster, Some(id)).await?;
     let missing = "This group does not exist, you may not see it, or its coordinator is not available.";
-    let group = groups.get(id).ok_or_else(|| Response::text(404, missing))?;
+    let group = groups.get_mut(id).ok_or_else(|| Response::text(404, missing))?;
+    if with_states && !group.shared.is_empty() {
+        share_groups::add_redeliveries(cluster, group.coordinator, id, &mut group.shared).await;
+    }
     let partitions = group.partitions();
     let offsets = partitions.iter().map(|partition| {
+        let of_share = |field: fn(&Progress) -> Option<i64>| group.shared.get(partition).and_then(field);
+        let committed = group.committed.get(partition).copied();
         Json::of([
             ("topic", Json::text(partition.topic.as_str())),
             ("partition", Json::number(partition.index)),
-            ("committed", optional(group.committed.get(partition).copied())),
+            ("committed", optional(committed.or(of_share(|known| known.start)))),
+            ("redeliveries", optional(of_share(|known| known.redeliveries))),
             ("end", optional(ends.get(partition).copied())),
             ("lag", optional(group.lag(partition, &ends))),
         ])
@@ -82,10 +93,17 @@ impl Group {
     /// The partitions that have a committed offset or are assigned to a member.
     fn partitions(&self) -> BTreeSet<&TopicPartition> {
         let assigned = self.members.iter().flat_map(|member| &member.assigned);
-        self.committed.keys().chain(assigned).collect()
+        self.committed
+            .keys()
+            .chain(self.shared.keys())
+            .chain(assigned)
+            .collect()
     }
 
     fn lag(&self, partition: &TopicPartition, ends: &Offsets) -> Option<i64> {
+        if let Some(progress) = self.shared.get(partition) {
+            return progress.lag;
+        }
         Some(
             ends.get(partition)?
                 .saturating_sub(*self.committed.get(partition)?)
@@ -140,6 +158,8 @@ async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Of
             add_offsets(cluster, broker, &mut groups).await;
             add_consumer_members(cluster, broker, &mut groups).await;
             add_classic_members(cluster, broker, &mut groups).await;
+            add_share_members(cluster, broker, &mut groups).await;
+            add_share_partitions(cluster, broker, &mut groups).await;
         }
         all.append(&mut groups);
     }
@@ -163,6 +183,7 @@ async fn list_of_broker(cluster: &mut Cluster, broker: NodeId) -> Groups {
             coordinator: broker,
             members: Vec::new(),
             committed: Offsets::new(),
+            shared: SharePartitions::new(),
         };
         (group.listed.group_id.clone(), group)
     });
@@ -226,6 +247,44 @@ async fn add_consumer_members(cluster: &mut Cluster, broker: NodeId, groups: &mu
                 host: member.client_host,
             });
         }
+    }
+}
+
+async fn add_share_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let request = ShareGroupDescribeRequest {
+        group_ids: active(groups, "share"),
+        include_authorized_operations: false,
+    };
+    if request.group_ids.is_empty() {
+        return;
+    }
+    let last = ShareGroupDescribeRequest::LAST_VERSION;
+    let answer: Option<ShareGroupDescribeResponse> = cluster.ask(broker, last, &request).await;
+    for described in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&described.group_id) else {
+            continue;
+        };
+        for member in described.members {
+            let topics = member.assignment.topic_partitions.iter();
+            let assigned = topics.flat_map(|topic| partitions_of(&topic.topic_name, &topic.partitions));
+            group.members.push(Member {
+                assigned: assigned.collect(),
+                id: member.member_id,
+                instance: None,
+                client: member.client_id,
+                host: member.client_host,
+            });
+        }
+    }
+}
+
+async fn add_share_partitions(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let sharing = groups
+        .iter()
+        .filter(|(_, group)| group.listed.group_type.eq_ignore_ascii_case("share"));
+    let ids = sharing.map(|(id, _)| id.clone()).collect();
+    for (id, partitions) in share_groups::partitions(cluster, broker, ids).await {
+        groups.entry(id).and_modify(|group| group.shared = partitions);
     }
 }
 

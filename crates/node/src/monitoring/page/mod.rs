@@ -14,6 +14,7 @@ mod files;
 mod groups;
 mod messages;
 mod sessions;
+mod share_groups;
 mod topics;
 
 use crate::monitoring::Watched;
@@ -30,6 +31,11 @@ use ottla_remote::client::failure::Failure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time limit for a change. The HTTP server closes a connection a second later.
+const LONGEST_WRITE: Duration = Duration::from_secs(9);
 
 /// Data for the page, or the response that says why there is none.
 type Answer = Result<Json, Response>;
@@ -114,9 +120,22 @@ async fn data(watched: &Watched, request: &Request) -> Answer {
             watched.page.sessions.end(request);
             Ok(Json::Null)
         }
-        (Method::Post, _) => write(watched, &entry, request).await,
+        (Method::Post, _) => {
+            let written = timeout(LONGEST_WRITE, write(watched, &entry, request)).await;
+            let written = written.unwrap_or_else(|_| Err(Response::text(503, "The cluster is too slow.")));
+            written.map_err(with_unknown_outcome)
+        }
         (Method::Get | Method::Head, _) => read(watched, &entry, request).await,
     }
+}
+
+/// Warns if a change has failed for lack of an answer, because repeating it could apply it twice.
+fn with_unknown_outcome(mut failure: Response) -> Response {
+    if failure.status == 503 {
+        let warning = " The change may have been made all the same. Check before you try again.";
+        failure.body.extend_from_slice(warning.as_bytes());
+    }
+    failure
 }
 
 async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
@@ -139,7 +158,10 @@ async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer
         "/api/traffic" => topics::traffic(watched, &mut cluster).await,
         "/api/messages" => messages::read(&mut cluster, request).await,
         "/api/groups" => groups::list(&mut cluster, request.value("topic")).await,
-        "/api/group" => groups::describe(&mut cluster, name("group")).await,
+        "/api/group" => {
+            let with_states = entry.allows(&viewer, Operation::ClusterAction, Resource::Cluster);
+            groups::describe(&mut cluster, name("group"), with_states).await
+        }
         "/api/brokers" => brokers::list(watched, &mut cluster).await,
         _ => Err(not_found()),
     };
@@ -161,7 +183,10 @@ async fn write(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answe
     match request.path.as_str() {
         "/api/create-topic" => changes::create_topic(&mut cluster, &form).await,
         "/api/produce" => changes::produce(&mut cluster, &form, watched.services.process.clock.now()).await,
-        "/api/reset-offsets" => changes::reset_offsets(&mut cluster, &form).await,
+        "/api/reset-offsets" => {
+            let may_read = |topic: &str| entry.allows(&viewer, Operation::Read, Resource::Topic(topic));
+            changes::reset_offsets(&mut cluster, &form, may_read).await
+        }
         _ => Err(not_found()),
     }
 }
@@ -251,7 +276,10 @@ impl From<Failure> for Response {
             | ErrorCode::ClusterAuthorizationFailed => 403,
             ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => 404,
             ErrorCode::ThrottlingQuotaExceeded => 429,
-            ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::NetworkException => 503,
+            ErrorCode::None
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::NetworkException
+            | ErrorCode::NotEnoughReplicasAfterAppend => 503,
             _ => 400,
         };
         // The page takes an empty text for success.

@@ -1,4 +1,4 @@
-// The list of consumer groups, and the view of one group.
+// The list of groups, and the view of one group.
 
 import { resetOffsetsButton } from './actions.js'
 import { get } from './api.js'
@@ -10,6 +10,7 @@ export function groupsTable(empty) {
   const topics = ({ topics }) => [topics.slice(0, 3).map(topic => [link('topic', topic), ' ']), topics.length > 3 && `+${topics.length - 3}`]
   return new Table([
     { title: 'Group', value: group => group.id, cell: group => link('group', group.id) },
+    { title: 'Type', value: group => group.type, style: 'word optional' },
     { title: 'State', value: group => group.state, cell: state, style: 'word' },
     { title: 'Topics', value: group => group.topics[0] ?? '', cell: topics, style: 'optional' },
     numberColumn('Members', group => group.members, 'optional'),
@@ -58,6 +59,14 @@ export function groupView(id = '') {
     numberColumn('End offset', row => row.end, 'optional'),
     numberColumn('Lag', row => row.lag),
   ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
+  const shared = new Table([
+    ...offsets.columns.slice(0, 2),
+    numberColumn('Start offset', row => row.committed),
+    numberColumn('End offset', row => row.end, 'optional'),
+    numberColumn('Redeliveries', row => row.redeliveries),
+    numberColumn('Lag', row => row.lag),
+  ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
+  const offsetsPlace = make('div', {}, offsets.element)
 
   async function refresh() {
     const group = await get('group', { group: id })
@@ -68,12 +77,16 @@ export function groupView(id = '') {
       card('Protocol', summary.type), card('Coordinator', `Broker ${summary.coordinator}`),
     ])
     members.show(group.members)
-    offsets.show(group.offsets)
+    const table = summary.type === 'share' ? shared : offsets
+    table.show(group.offsets)
+    if (offsetsPlace.firstChild !== table.element) offsetsPlace.replaceChildren(table.element)
+    if (reset) reset.hidden = table === shared
     return group
   }
 
-  const title = bar(make('h2', {}, id), resetOffsetsButton(id, () => summary, refresh))
-  const element = make('div', {}, title, cards, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsets.element)
+  const reset = resetOffsetsButton(id, () => summary, refresh)
+  const title = bar(make('h2', {}, id), reset)
+  const element = make('div', {}, title, cards, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsetsPlace)
   return { element, refresh }
 }
 

@@ -1,6 +1,5 @@
-//! HTTP requests to identity providers. Time and size of the response are limited.
+//! HTTP requests to identity providers and collectors of metrics. Time and size of the response are limited.
 
-use crate::identity::LARGEST;
 use crate::tls;
 use crate::tls::TlsSettings;
 use std::path::PathBuf;
@@ -9,6 +8,8 @@ use std::time::Duration;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+/// Maximum size of a response.
+const LARGEST: u64 = 1 << 20;
 /// Default time limit for connecting and for reading.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -36,7 +37,7 @@ pub struct HttpResponse {
 
 /// Sends a GET request. The settings contain the trusted certificates.
 pub fn get(url: &str, settings: &TlsSettings) -> Result<HttpResponse, String> {
-    let agent = agent(url, settings, Patience::default(), 10)?;
+    let agent = agent(url, Some(settings), Patience::default(), 10)?;
     read(agent.get(url).call())
 }
 
@@ -48,7 +49,7 @@ pub fn post(
     authorization: Option<&str>,
     form: &str,
 ) -> Result<HttpResponse, String> {
-    let mut request = agent(url, settings, patience, 0)?
+    let mut request = agent(url, Some(settings), patience, 0)?
         .post(url)
         .header("Accept", "application/json")
         .header("Cache-Control", "no-cache")
@@ -59,10 +60,21 @@ pub fn post(
     read(request.send(form))
 }
 
+/// Sends a body, and fails unless the response reports success. It trusts the certificates of the system.
+pub fn post_bytes(url: &str, content_type: &str, body: &[u8]) -> Result<(), String> {
+    let request = agent(url, None, Patience::default(), 0)?.post(url);
+    let answer = request.header("Content-Type", content_type).send(body);
+    match answer.map_err(|error| error.to_string())?.status() {
+        status if status.is_success() => Ok(()),
+        status => Err(format!("HTTP status {status}")),
+    }
+}
+
 /// An HTTP client that trusts the configured certificates, or else those of the system. It uses no proxy, and follows
 /// no redirect from HTTPS to HTTP.
-fn agent(url: &str, settings: &TlsSettings, patience: Patience, redirects: u32) -> Result<Agent, String> {
-    let trusted = tls::trusted(settings)?.unwrap_or_else(tls::trusted_by_system);
+fn agent(url: &str, settings: Option<&TlsSettings>, patience: Patience, redirects: u32) -> Result<Agent, String> {
+    let trusted = settings.map(tls::trusted).transpose()?.flatten();
+    let trusted = trusted.unwrap_or_else(tls::trusted_by_system);
     let trusted = trusted
         .iter()
         .map(|certificate| Certificate::from_der(certificate).to_owned());

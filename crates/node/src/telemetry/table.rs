@@ -1,0 +1,175 @@
+//! The latest values of the metrics of clients, with names and labels as Prometheus wants them.
+
+use crate::telemetry::Sender;
+use crate::telemetry::otlp::Point;
+use compact_str::CompactString;
+use ottla_base::clock::Uptime;
+use ottla_base::types::Uuid;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
+
+/// Limit for the text of all samples in `/metrics`, which also limits their memory. It is enough for several hundred
+/// Java clients with all their metrics.
+const MOST_BYTES: usize = 32 << 20;
+/// The same for one client.
+const MOST_BYTES_OF_CLIENT: usize = 2 << 20;
+/// The memory of a sample or a label besides its text.
+const OVERHEAD: usize = 48;
+/// Samples with a longer name, or a longer label, are dropped.
+const LONGEST_TEXT: usize = 300;
+/// A client is forgotten after three intervals without a push, but not before this time.
+const SHORTEST_STAY_MS: i64 = 60_000;
+/// The metrics of Kafka's clients begin with this.
+const STANDARD_PREFIX: &str = "org.apache.kafka.";
+
+type Labels = Arc<[(CompactString, CompactString)]>;
+
+/// All samples with the same name.
+pub struct Family {
+    pub is_counter: bool,
+    pub samples: Vec<Sample>,
+}
+
+/// The latest value of one metric of one client.
+pub struct Sample {
+    of_client: Labels,
+    own: Labels,
+    pub value: f64,
+}
+
+impl Sample {
+    pub fn labels(&self) -> impl Iterator<Item = &(CompactString, CompactString)> {
+        self.of_client.iter().chain(self.own.iter())
+    }
+}
+
+/// The metrics of all clients.
+#[derive(Default)]
+pub(super) struct Table {
+    /// By principal and instance id, so that a user cannot overwrite the metrics of another one.
+    clients: HashMap<(String, Uuid), Client>,
+    bytes: usize,
+}
+
+struct Client {
+    labels: Labels,
+    values: BTreeMap<Series, Value>,
+    bytes: usize,
+    connection: Weak<()>,
+    stays_until: Uptime,
+}
+
+/// The name and the labels of a sample.
+type Series = (Arc<str>, Labels);
+
+#[derive(Clone, Copy)]
+pub(super) struct Value {
+    number: f64,
+    is_counter: bool,
+    is_delta: bool,
+}
+
+/// Gives the points of a push their names and labels. This needs no lock.
+pub(super) fn updates(sender: &Sender<'_>, points: &[Point<'_>]) -> Vec<(Series, Value)> {
+    let reserved = sender.labels();
+    let is_short = |point: &&Point<'_>| {
+        let texts = point.attributes.iter().flat_map(|(key, text)| [*key, text.as_str()]);
+        texts.chain([point.name]).all(|text| text.len() <= LONGEST_TEXT)
+    };
+    let update = |point: &Point<'_>| {
+        let labels = point.attributes.iter().map(|(key, text)| (plain(key), text.clone()));
+        let mut labels: BTreeMap<_, _> = labels.collect();
+        labels.retain(|label, _| {
+            label.starts_with(char::is_alphabetic) && reserved.iter().all(|(taken, _)| label != taken)
+        });
+        // Without the prefix, a client could pass its metrics off as those of the broker.
+        let prefix = if point.name.starts_with(STANDARD_PREFIX) {
+            ""
+        } else {
+            "client_"
+        };
+        let value = Value {
+            number: point.value,
+            is_counter: point.is_counter,
+            is_delta: point.is_delta,
+        };
+        let name = format!("{prefix}{}", plain(point.name));
+        ((name.into(), labels.into_iter().collect()), value)
+    };
+    points.iter().filter(is_short).map(update).collect()
+}
+
+/// Replaces the characters that Prometheus does not allow in names.
+fn plain(name: &str) -> CompactString {
+    let replace = |character: char| {
+        if character.is_ascii_alphanumeric() {
+            character
+        } else {
+            '_'
+        }
+    };
+    name.chars().map(replace).collect()
+}
+
+fn size(labels: &Labels) -> usize {
+    labels.iter().map(|(label, text)| label.len() + text.len() + 4).sum()
+}
+
+impl Table {
+    /// Replaces the values of a client. Those that do not fit are dropped.
+    pub fn update(&mut self, sender: &Sender<'_>, updates: Vec<(Series, Value)>, now: Uptime) {
+        let key = (sender.principal.clone(), sender.instance);
+        let before = self.clients.remove(&key);
+        self.bytes -= before.as_ref().map_or(0, |before| before.bytes);
+        if self.bytes > MOST_BYTES - MOST_BYTES_OF_CLIENT {
+            self.forget(|client| client.stays_until < now || client.connection.strong_count() == 0);
+        }
+        let labels = sender.labels().into_iter().map(|(label, text)| (label.into(), text));
+        let mut client = Client {
+            labels: labels.collect(),
+            values: BTreeMap::new(),
+            bytes: 0,
+            connection: sender.connection.clone(),
+            stays_until: now + SHORTEST_STAY_MS.max(3 * sender.interval_ms),
+        };
+        let (room, common) = (MOST_BYTES_OF_CLIENT.min(MOST_BYTES - self.bytes), size(&client.labels));
+        for (series, mut value) in updates {
+            let bytes = series.0.len() + common + size(&series.1) + OVERHEAD * (1 + series.1.len());
+            if client.bytes + bytes > room {
+                break;
+            }
+            let earlier = before.as_ref().and_then(|before| before.values.get(&series));
+            value.number += earlier.filter(|_| value.is_delta).map_or(0.0, |earlier| earlier.number);
+            client.bytes += bytes;
+            client.values.insert(series, value);
+        }
+        if !client.values.is_empty() {
+            self.bytes += client.bytes;
+            self.clients.insert(key, client);
+        }
+    }
+
+    pub fn families(&mut self, now: Uptime) -> BTreeMap<Arc<str>, Family> {
+        self.forget(|client| client.stays_until < now);
+        let mut families = BTreeMap::new();
+        for client in self.clients.values() {
+            for ((name, own), value) in &client.values {
+                let family = families.entry(name.clone()).or_insert_with(|| Family {
+                    is_counter: value.is_counter,
+                    samples: Vec::new(),
+                });
+                family.samples.push(Sample {
+                    of_client: client.labels.clone(),
+                    own: own.clone(),
+                    value: value.number,
+                });
+            }
+        }
+        families
+    }
+
+    fn forget(&mut self, is_gone: impl Fn(&Client) -> bool) {
+        let gone = self.clients.extract_if(|_, client| is_gone(client));
+        self.bytes -= gone.map(|(_, client)| client.bytes).sum::<usize>();
+    }
+}
