@@ -23,6 +23,7 @@ pub mod commands;
 mod configs;
 mod console_consumer;
 mod console_producer;
+mod console_share_consumer;
 mod consumer_groups;
 mod consumer_perf_test;
 mod date;
@@ -106,6 +107,7 @@ tools! {
     "configs" configs "Describes and changes configs of topics, brokers, clients, users and groups";
     "console-consumer" console_consumer "Prints records";
     "console-producer" console_producer "Sends lines as records";
+    "console-share-consumer" console_share_consumer "Prints records as a member of a share group";
     "consumer-groups" consumer_groups "Lists, describes, resets and deletes consumer groups";
     "consumer-perf-test" consumer_perf_test "Measures how fast records are read";
     "delegation-tokens" delegation_tokens "Makes, renews, ends and shows delegation tokens";

@@ -6,12 +6,13 @@ use crate::cli::{Action, storage};
 use crate::tools::Tool;
 
 /// Names of the Java classes without their packages, and the tools.
-const CLASSES: [(&str, &str); 25] = [
+const CLASSES: [(&str, &str); 26] = [
     ("AclCommand", "acls"),
     ("BrokerApiVersionsCommand", "broker-api-versions"),
     ("ClusterTool", "cluster"),
     ("ConfigCommand", "configs"),
     ("ConsoleConsumer", "console-consumer"),
+    ("ConsoleShareConsumer", "console-share-consumer"),
     ("ConsoleProducer", "console-producer"),
     ("ConsumerGroupCommand", "consumer-groups"),
     ("ConsumerPerformance", "consumer-perf-test"),

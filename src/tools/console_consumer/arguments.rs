@@ -10,7 +10,6 @@ use ottla_base::system;
 use ottla_remote::client::consumer::Start;
 use ottla_remote::client::consumer::settings::ConsumerSettings;
 use regex::Regex;
-use std::time::Duration;
 
 pub const HELP: &str = include_str!("../help/console-consumer.txt");
 const PURPOSE: &str = "This tool helps to read data from Kafka topics and outputs it to standard output.";
@@ -26,13 +25,7 @@ pub struct ConsumerOptions {
     pub partition: Option<i32>,
     /// Where to begin in `partition`. Members of a group use the committed offsets and `auto.offset.reset` instead.
     pub start: Start,
-    /// The consumer stops if no record arrives for this long (`--timeout-ms`).
-    pub patience: Option<Duration>,
     pub formatter: Formatter,
-    /// Whether a record that cannot be formatted is skipped instead of ending the tool (`--skip-message-on-error`).
-    pub skips_errors: bool,
-    /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
-    pub tells_events: bool,
 }
 
 impl ConsumerOptions {
@@ -41,7 +34,7 @@ impl ConsumerOptions {
         let partition = check(options)?;
         let properties = consumer_properties(options, partition.is_some())?;
         let start = start(options)?;
-        let patience: Option<i64> = options.parsed("timeout-ms")?;
+        options.parsed::<i64>("timeout-ms")?;
         let formatter = formatter(options)?;
         let include = options.text("include")?.unwrap_or_default();
         Ok(ConsumerOptions {
@@ -52,12 +45,7 @@ impl ConsumerOptions {
                 .map_err(|_| Ended::failed(format!("{include} is an invalid regex.")))?,
             partition,
             start,
-            patience: patience
-                .and_then(|patience| u64::try_from(patience).ok())
-                .map(Duration::from_millis),
             formatter,
-            skips_errors: options.has("skip-message-on-error"),
-            tells_events: options.has("enable-systest-events"),
         })
     }
 
@@ -82,19 +70,22 @@ fn check(options: &Options) -> Result<Option<i32>, Ended> {
         return Err(options.usage(wrong));
     }
     options.require(&["bootstrap-server"])?;
-    for (old, new) in [
-        ("consumer-property", "command-property"),
-        ("consumer.config", "command-config"),
-    ] {
-        if options.has(old) && options.has(new) {
-            return Err(options.usage(format_args!(
-                "Options --{old} and --{new} cannot be specified together."
-            )));
-        }
-    }
-    renamed(options, "consumer-property", "command-property");
-    renamed(options, "consumer.config", "command-config");
     Ok(partition)
+}
+
+/// The names under which `--command-property` and `--command-config` were given. `old_config` is the deprecated name of the
+/// second one.
+pub fn renamed_options<'n>(options: &Options, old_config: &'n str) -> Result<(&'n str, &'n str), Ended> {
+    let names = [
+        ("consumer-property", "command-property"),
+        (old_config, "command-config"),
+    ];
+    if let Some((old, new)) = names.iter().find(|(old, new)| options.has(old) && options.has(new)) {
+        return Err(options.usage(format_args!(
+            "Options --{old} and --{new} cannot be specified together."
+        )));
+    }
+    Ok(names.map(|(old, new)| renamed(options, old, new)).into())
 }
 
 /// Returns the name under which an option was given. Warns if that name is deprecated.
@@ -111,13 +102,13 @@ fn renamed<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
 /// Builds the consumer's properties. `--command-property` wins over the file in `--command-config`. Without a group id,
 /// a random one is made up.
 fn consumer_properties(options: &Options, has_partition: bool) -> Result<Properties, Ended> {
-    let either = |old, new| if options.has(old) { old } else { new };
-    let file = match options.text(either("consumer.config", "command-config"))? {
+    let (words, file) = renamed_options(options, "consumer.config")?;
+    let file = match options.text(file)? {
         Some(file) => properties::in_file(file)?,
         None => Properties::new(),
     };
-    let words = properties::of_words(&options.texts(either("consumer-property", "command-property")));
-    let group = group(options, [&file, &words])?;
+    let words = properties::of_words(&options.texts(words));
+    let group = group(options, [&file, &words], "consumer.config")?;
     if group.is_some() && has_partition {
         return Err(options.usage("Options group and partition cannot be specified together."));
     }
@@ -165,7 +156,7 @@ fn by_chance() -> u32 {
 }
 
 /// Returns the group id. Several options can set it, but they must agree.
-fn group(options: &Options, properties: [&Properties; 2]) -> Result<Option<String>, Ended> {
+pub fn group(options: &Options, properties: [&Properties; 2], old_config: &str) -> Result<Option<String>, Ended> {
     let mut groups: Vec<&str> = options.text("group")?.into_iter().collect();
     for properties in properties {
         let named = properties.get("group.id").map(String::as_str);
@@ -176,7 +167,7 @@ fn group(options: &Options, properties: [&Properties; 2]) -> Result<Option<Strin
         let shown: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
         let shown = shown.join(", ");
         return Err(options.usage(format_args!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') do not match. Detected group ids: {shown}"
+            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--{old_config}') do not match. Detected group ids: {shown}"
         )));
     }
     Ok(groups.first().map(|group| (*group).to_owned()))
@@ -205,7 +196,7 @@ fn start(options: &Options) -> Result<Start, Ended> {
 
 /// Creates the formatter. `--formatter-property` wins over the deserializer options, and these win over the file in
 /// `--formatter-config`.
-fn formatter(options: &Options) -> Result<Formatter, Ended> {
+pub fn formatter(options: &Options) -> Result<Formatter, Ended> {
     let class = options.text("formatter")?;
     if let Some(unknown) = class.filter(|class| !Formatter::is_known(class)) {
         return Err(options.usage(unknown));

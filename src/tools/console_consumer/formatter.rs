@@ -185,8 +185,11 @@ impl Fields {
                 0 => write!(output, "CreateTime:{}", record.timestamp)?,
                 1 => write!(output, "Partition:{}", arrived.partition)?,
                 2 => write!(output, "Offset:{}", record.offset)?,
-                // Kafka's tool does not pass the delivery count and the leader epoch on to its formatter.
-                3 => output.write_all(b"Delivery:NOT_PRESENT")?,
+                3 => match arrived.delivery_count {
+                    Some(count) => write!(output, "Delivery:{count}")?,
+                    None => output.write_all(b"Delivery:NOT_PRESENT")?,
+                },
+                // Kafka's tools do not pass the leader epoch on to their formatter.
                 4 => output.write_all(b"Epoch:NOT_PRESENT")?,
                 5 => self.write_headers(arrived, output)?,
                 6 => self.write_field(record.key, self.key_deserializer, output)?,

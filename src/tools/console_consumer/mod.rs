@@ -2,11 +2,12 @@
 //!
 //! `arguments.rs` reads the options, `formatter.rs` turns a record into text, and this file polls the consumer.
 
-mod arguments;
+pub mod arguments;
 mod deserializer;
 mod formatter;
 
 use crate::tools::console_consumer::arguments::ConsumerOptions;
+use crate::tools::console_consumer::formatter::Formatter;
 use crate::tools::ended::Ended;
 use crate::tools::options::Options;
 use crate::tools::{complain, ended, log_error, say};
@@ -14,6 +15,7 @@ use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_remote::client::consumer::Consumer;
 use ottla_remote::client::consumer::chunk::Arrived;
+use ottla_remote::client::failure::Failure;
 use std::io;
 use std::io::{BufWriter, Write};
 use std::time::Duration;
@@ -46,8 +48,8 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     if wanted.partition.is_none() && is_classic {
         complain(NEW_PROTOCOL);
     }
-    let Ok(most) = options.parsed::<i32>("max-messages") else {
-        // Kafka's tool parses this option only now, after it has created the consumer.
+    let Ok(mut printing) = Printing::new(&options, &wanted.formatter, LOGGER) else {
+        // Kafka's tool parses `--max-messages` only now, after it has created the consumer.
         complain(processed(0));
         return Err(Ended::with(1));
     };
@@ -60,46 +62,88 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
         (None, _, include) => consumer.subscribe_to_pattern(include.clone()),
     };
     begun.map_err(|failure| unknown(failure.to_string()))?;
-    let mut printing = Printing {
-        wanted: &wanted,
-        most: most.and_then(|most| u64::try_from(most).ok()),
-        output: BufWriter::with_capacity(BUFFER, io::stdout()),
-        count: 0,
-        ended: None,
-    };
+    printing.on_error = options.has("skip-message-on-error").then_some("skipping");
     let signal = printing.run(&mut consumer).await;
     consumer.close().await;
     complain(processed(printing.count));
-    if wanted.tells_events {
-        say("shutdown_complete");
-    }
-    // The exit code of a signal wins over any other.
-    match signal.map(ended::by_signal).or(printing.ended) {
-        None | Some(0) => Ok(()),
-        Some(code) => Err(Ended::with(code)),
-    }
+    printing.finish(signal)
 }
 
-fn processed(count: u64) -> String {
+pub fn processed(count: u64) -> String {
     format!("Processed a total of {count} messages")
 }
 
-/// The state of the tool while it prints records.
-struct Printing<'w> {
-    wanted: &'w ConsumerOptions,
+/// A consumer whose records are printed.
+pub trait Source {
+    /// Passes the next records to `printing`, and returns their number. That is 0 only if none arrived in time.
+    async fn poll(&mut self, until: Instant, printing: &mut Printing<'_>) -> Result<usize, Failure>;
+}
+
+impl Source for Consumer {
+    async fn poll(&mut self, until: Instant, printing: &mut Printing<'_>) -> Result<usize, Failure> {
+        let mut print = |arrived: &Arrived<'_>| {
+            printing.print(arrived);
+            printing.goes_on()
+        };
+        Consumer::poll(self, until, &mut print).await
+    }
+}
+
+/// The state of a tool while it prints records.
+pub struct Printing<'f> {
+    formatter: &'f Formatter,
+    logger: &'static str,
     /// Number of records after which to stop. It is `None` if `--max-messages` is missing or negative.
     most: Option<u64>,
+    /// The tool stops if no record arrives for this long (`--timeout-ms`).
+    patience: Duration,
+    /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
+    tells_events: bool,
+    /// What the tool does with a record that cannot be formatted, as a word for the log. `None` ends the tool.
+    pub on_error: Option<&'static str>,
     output: BufWriter<io::Stdout>,
+    pub is_output_closed: bool,
     /// Number of records so far, including those that were skipped because of an error.
-    count: u64,
+    pub count: u64,
     /// The exit code. It is set once there is a reason to stop.
     ended: Option<u8>,
 }
 
-impl Printing<'_> {
+impl<'f> Printing<'f> {
+    pub fn new(options: &Options, formatter: &'f Formatter, logger: &'static str) -> Result<Printing<'f>, Ended> {
+        let patience = options
+            .parsed::<i64>("timeout-ms")?
+            .and_then(|time| u64::try_from(time).ok());
+        Ok(Printing {
+            formatter,
+            logger,
+            most: options
+                .parsed::<i32>("max-messages")?
+                .and_then(|most| u64::try_from(most).ok()),
+            patience: patience.map_or(FOREVER, Duration::from_millis),
+            tells_events: options.has("enable-systest-events"),
+            on_error: None,
+            output: BufWriter::with_capacity(BUFFER, io::stdout()),
+            is_output_closed: false,
+            count: 0,
+            ended: None,
+        })
+    }
+
+    /// The result of the tool. The exit code of a signal wins over any other.
+    pub fn finish(self, signal: Option<u8>) -> Result<(), Ended> {
+        if self.tells_events {
+            say("shutdown_complete");
+        }
+        match signal.map(ended::by_signal).or(self.ended) {
+            None | Some(0) => Ok(()),
+            Some(code) => Err(Ended::with(code)),
+        }
+    }
+
     /// Prints records until there are enough, no more arrive in time, or a signal ends the tool. Returns the number of
     /// that signal.
-    async fn run(&mut self, consumer: &mut Consumer) -> Option<u8> {
+    pub async fn run(&mut self, consumer: &mut impl Source) -> Option<u8> {
         let signal = match system::stop_signal() {
             Ok(signal) => signal,
             Err(reason) => {
@@ -112,19 +156,19 @@ impl Printing<'_> {
             return None;
         }
         while self.ended.is_none() {
-            let patience = self.wanted.patience.unwrap_or(FOREVER);
-            let until = Instant::now() + patience;
-            let mut print = |arrived: &Arrived<'_>| self.print(arrived);
             let polled = tokio::select! {
-                polled = consumer.poll(until, &mut print) => polled,
-                number = &mut signal => return Some(number),
+                polled = consumer.poll(Instant::now() + self.patience, self) => Ok(polled),
+                number = &mut signal => Err(number),
             };
+            if self.output.flush().is_err() {
+                self.output_is_closed();
+            }
             match polled {
+                Err(signal) => return Some(signal),
                 // No record has arrived within `--timeout-ms`.
-                Ok(0) => self.stop_for(&"org.apache.kafka.common.errors.TimeoutException"),
-                Ok(_) if self.output.flush().is_err() => self.output_is_closed(),
-                Ok(_) => {}
-                Err(failure) => self.stop_for(&failure),
+                Ok(Ok(0)) => self.stop_for(&"org.apache.kafka.common.errors.TimeoutException"),
+                Ok(Ok(_)) => {}
+                Ok(Err(failure)) => self.stop_for(&failure),
             }
         }
         None
@@ -133,7 +177,7 @@ impl Printing<'_> {
     /// Logs an error of the consumer, or the end of `--timeout-ms`, and stops. The exit code is still 0.
     fn stop_for(&mut self, reason: &dyn std::fmt::Display) {
         log_error(
-            LOGGER,
+            self.logger,
             format_args!("Error processing message, terminating consumer process: {reason}"),
         );
         self.ended = Some(0);
@@ -144,27 +188,35 @@ impl Printing<'_> {
         if self.ended.is_none() {
             complain("Unable to write to standard out, closing consumer.");
         }
-        self.ended = Some(0);
+        (self.ended, self.is_output_closed) = (Some(0), true);
     }
 
-    /// Prints a record. Returns whether to continue.
-    fn print(&mut self, arrived: &Arrived<'_>) -> bool {
+    pub fn goes_on(&self) -> bool {
+        self.ended.is_none()
+    }
+
+    /// Prints a record. Returns whether that worked.
+    pub fn print(&mut self, arrived: &Arrived<'_>) -> bool {
         self.count += 1;
-        match self.wanted.formatter.write(arrived, &mut self.output) {
-            Ok(()) => {}
-            Err(formatter::Problem::Output) => self.output_is_closed(),
-            Err(formatter::Problem::Record(reason)) if self.wanted.skips_errors => log_error(
-                LOGGER,
-                format_args!("Error processing message, skipping this message: {reason}"),
+        let written = self.formatter.write(arrived, &mut self.output);
+        match (&written, self.on_error) {
+            (Ok(()), _) => {}
+            (Err(formatter::Problem::Output), _) => self.output_is_closed(),
+            (Err(formatter::Problem::Record(reason)), Some(doing)) => log_error(
+                self.logger,
+                format_args!("Error processing message, {doing} this message: {reason}"),
             ),
-            Err(formatter::Problem::Record(reason)) => {
-                log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
+            (Err(formatter::Problem::Record(reason)), None) => {
+                log_error(
+                    self.logger,
+                    format_args!("Unknown error when running consumer: {reason}"),
+                );
                 self.ended = Some(1);
             }
         }
         if self.most.is_some_and(|most| self.count >= most) {
             self.ended = self.ended.or(Some(0));
         }
-        self.ended.is_none()
+        written.is_ok()
     }
 }

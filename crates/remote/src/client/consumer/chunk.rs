@@ -23,6 +23,8 @@ pub struct Arrived<'a> {
     pub leader_epoch: LeaderEpoch,
     /// Whether the timestamp was set by the broker (LogAppendTime).
     pub is_append_time: bool,
+    /// How often a share group has delivered the record.
+    pub delivery_count: Option<i16>,
     pub record: Record<'a>,
 }
 
@@ -110,6 +112,7 @@ impl Chunk {
                     partition: self.partition,
                     leader_epoch: batch.header.leader_epoch,
                     is_append_time: batch.header.is_log_append_time(),
+                    delivery_count: None,
                     record,
                 });
                 goes_on

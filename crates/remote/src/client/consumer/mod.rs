@@ -2,7 +2,7 @@
 //! it.
 //!
 //! `member.rs` manages the group membership, `rebalance.rs` handles rebalances, `fetcher.rs` fetches records from a
-//! broker, and `chunk.rs` reads them.
+//! broker, and `chunk.rs` reads them. `share.rs` is a separate consumer for share groups.
 //!
 //! Begin with `Consumer::poll`. Metadata, rebalances and automatic commits all happen within that call. Only fetches
 //! and heartbeats run in background tasks, which report through `News`.
@@ -15,6 +15,7 @@ mod range;
 mod rebalance;
 mod reconciling;
 pub mod settings;
+pub mod share;
 
 use crate::client::Client;
 use crate::client::consumer::chunk::{Arrived, Chunk, ReadProgress};

@@ -178,7 +178,7 @@ fn interval_of(answer: &ConsumerGroupHeartbeatResponse) -> Duration {
 }
 
 /// A random member id. The client chooses it, and keeps it when it joins again (KIP-1082).
-fn new_id() -> Result<CompactString, Failure> {
+pub(super) fn new_id() -> Result<CompactString, Failure> {
     let mut bytes = [0; 16];
     let filled = system::fill_by_chance(&mut bytes);
     filled.map_err(|error| Failure::general(&error.to_string()))?;

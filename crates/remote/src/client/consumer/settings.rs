@@ -40,8 +40,10 @@ pub struct ConsumerSettings {
     pub max_wait: Duration,
     pub max_bytes: i32,
     pub max_partition_bytes: i32,
-    /// Parsed, but not applied: the caller of `Consumer::poll` decides when to stop.
+    /// Only for share groups. The caller of `Consumer::poll` decides itself when to stop.
     pub max_poll_records: usize,
+    /// Whether a share consumer gets no more than `max_poll_records` even within a batch (`share.acquire.mode`).
+    pub limits_records_strictly: bool,
     /// Whether a pattern skips Kafka's internal topics.
     pub exclude_internal: bool,
     /// `allow.auto.create.topics`: whether asking for a missing topic may create it.
@@ -94,10 +96,38 @@ impl ConsumerSettings {
             max_bytes: bytes("fetch.max.bytes", 50 << 20)?,
             max_partition_bytes: bytes("max.partition.fetch.bytes", 1 << 20)?,
             max_poll_records: wanted.size("max.poll.records", 500)?.max(1),
+            limits_records_strictly: false,
             exclude_internal: wanted.flag("exclude.internal.topics", true)?,
             create_topics: wanted.flag("allow.auto.create.topics", true)?,
             retry_backoff: wanted.milliseconds("retry.backoff.ms", 100)?,
             metadata_max_age: wanted.milliseconds("metadata.max.age.ms", 300_000)?,
+        })
+    }
+
+    /// Like `new`, but refuses the keys that do not apply to share groups. The broker's group configs replace most of them.
+    pub fn for_share_group(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, String> {
+        let others = [
+            "auto.offset.reset",
+            "enable.auto.commit",
+            "group.instance.id",
+            "isolation.level",
+            "partition.assignment.strategy",
+            "interceptor.classes",
+            "session.timeout.ms",
+            "heartbeat.interval.ms",
+            "group.protocol",
+            "group.remote.assignor",
+        ];
+        let set = Vec::from_iter(others.into_iter().filter(|key| given.contains_key(*key)));
+        if !set.is_empty() {
+            return Err(format!("{} cannot be set when using a share group.", set.join(", ")));
+        }
+        let mode = ClientProperties(given).choice("share.acquire.mode", &["batch_optimized", "record_limit"])?;
+        let mut common = given.clone();
+        common.retain(|key, _| !key.starts_with("share."));
+        Ok(ConsumerSettings {
+            limits_records_strictly: mode == "record_limit",
+            ..ConsumerSettings::new(bootstrap, &common)?
         })
     }
 }
