@@ -4,12 +4,11 @@
 //! tasks that they ask for.
 
 use crate::group::classic::refused_join;
-use crate::group::consumer::commit::Committer;
 use crate::group::consumer::matching::Matching;
-use crate::group::consumer::member::{JOIN, LEAVE, LEAVE_FOR_NOW};
 use crate::group::consumer::target::Targets;
-use crate::group::consumer::{Changes, ConsumerGroup, Refusal};
+use crate::group::consumer::{Changes, ConsumerGroup};
 use crate::group::groups::Group;
+use crate::group::membership::{Committer, JOIN, LEAVE, LEAVE_FOR_NOW, RETRY_MS, Refusal};
 use crate::group::migration::upgrade;
 use crate::group::records::Record;
 use crate::group::turn::Turn;
@@ -28,10 +27,6 @@ use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::sync_group_request::SyncGroupRequest;
 use ottla_schema::sync_group_response::SyncGroupResponse;
 use tracing::warn;
-
-/// Delay before a timer's changes that could not be written are tried again. The configuration may allow larger batches
-/// by then.
-const RETRY_MS: i32 = 10_000;
 
 impl Groups {
     /// Handles ConsumerGroupHeartbeat. `fault` says why the member's regular expression is invalid, if it is.
@@ -355,13 +350,7 @@ fn go_on_matching(turn: &mut Turn<'_>, id: CompactString, matching: Matching) {
 /// Whether a client may commit these offsets of the group. The first partition that is refused refuses the whole
 /// commit.
 pub fn check_commit(group: &ConsumerGroup, client: &Client, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
-    let committer = Committer {
-        member_id: &request.member_id,
-        instance_id: request.group_instance_id.as_deref(),
-        epoch: request.generation_id_or_member_epoch,
-        is_transactional: false,
-        api_version: client.version,
-    };
+    let committer = Committer::of(client, request);
     let permit = group.may_commit(&committer).map_err(|refusal| refusal.error)?;
     for topic in &request.topics {
         for partition in &topic.partitions {

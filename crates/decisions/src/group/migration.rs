@@ -4,9 +4,10 @@
 use crate::group::classic::ClassicGroup;
 use crate::group::classic::member::Member as ClassicMember;
 use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, PartitionEpochs, classic_metadata};
-use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Refusal};
+use crate::group::consumer::{Changes, ConsumerGroup, Downgrade};
 use crate::group::embedded::Malformed;
 use crate::group::groups::Group;
+use crate::group::membership::Refusal;
 use crate::group::turn::Turn;
 use crate::group::{Groups, consumer, embedded};
 use crate::metadata::CoordinatorInputs;

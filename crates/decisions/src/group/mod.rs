@@ -5,7 +5,7 @@
 //! Begin with `groups.rs`, which passes each `Command` on. `classic/` has the protocol of JoinGroup and SyncGroup, in
 //! which a member computes the assignment. `consumer/` has the protocol of KIP-848, in which the coordinator does.
 //! `migration.rs` converts groups between the two, and `offsets/` keeps the committed offsets of both.
-//! `share/` has the members of share groups.
+//! `share/` has the members of share groups. `membership/` has what the groups with member epochs have in common.
 
 mod classic;
 pub mod consumer;
@@ -14,6 +14,7 @@ mod describing;
 mod embedded;
 mod groups;
 pub mod hash;
+mod membership;
 mod migration;
 mod offsets;
 pub(crate) mod records;

@@ -34,36 +34,36 @@ impl ConsumerGroup {
         match record {
             Record::ConsumerGroup(_, Some(value)) => {
                 self.is_written = true;
-                self.epoch = value.epoch;
-                self.metadata_hash = value.metadata_hash;
+                self.membership.epoch = value.epoch;
+                self.membership.metadata_hash = value.metadata_hash;
             }
             Record::ConsumerGroup(_, None) => {
                 self.is_written = false;
-                self.epoch = 1;
-                self.metadata_hash = 0;
+                self.membership.epoch = 1;
+                self.membership.metadata_hash = 0;
             }
             Record::ConsumerPartitions(_, value) => self.has_partition_record = value.is_some(),
             Record::ConsumerTarget(_, Some(value)) => {
-                self.target_epoch = value.assignment_epoch;
-                self.target_timestamp = value.assignment_timestamp;
+                self.membership.target_epoch = value.assignment_epoch;
+                self.membership.target_timestamp = value.assignment_timestamp;
             }
             Record::ConsumerTarget(_, None) => {
-                self.target_epoch = -1;
-                self.target_timestamp = 0;
+                self.membership.target_epoch = -1;
+                self.membership.target_timestamp = 0;
             }
             Record::ConsumerMember(key, Some(value)) => self.told(&key.member_id, MemberInfo::from_record(value)),
             Record::ConsumerMember(key, None) => self.forget(&key.member_id),
             Record::ConsumerCurrent(key, Some(value)) => {
                 self.moved(&key.member_id, CurrentAssignment::from_record(value))
             }
-            Record::ConsumerCurrent(key, None) if self.members.contains_key(&key.member_id) => {
+            Record::ConsumerCurrent(key, None) if self.membership.members.contains_key(&key.member_id) => {
                 self.moved(&key.member_id, CurrentAssignment::gone());
             }
             Record::ConsumerTargetMember(key, Some(value)) => {
                 let target = Arc::new(read_target(value));
-                self.targets.insert(key.member_id.clone(), target);
+                self.membership.targets.insert(key.member_id.clone(), target);
             }
-            Record::ConsumerTargetMember(key, None) => drop(self.targets.remove(&key.member_id)),
+            Record::ConsumerTargetMember(key, None) => drop(self.membership.targets.remove(&key.member_id)),
             Record::ConsumerRegex(key, value) => self.resolved(&key.regular_expression, value.as_ref()),
             _ => {}
         }
@@ -87,17 +87,17 @@ impl ConsumerGroup {
 
     /// Changes a member. An unknown one is created, because any of its records may come first in a compacted log.
     fn change_member(&mut self, id: &CompactString, change: impl FnOnce(&mut Index, &mut Member)) {
-        if let Some(member) = self.members.get_mut(id) {
+        if let Some(member) = self.membership.members.get_mut(id) {
             return change(&mut self.index, member);
         }
         let mut member = Member::new(id.clone());
         change(&mut self.index, &mut member);
-        self.members.insert(id.clone(), member);
+        self.membership.members.insert(id.clone(), member);
     }
 
     /// Removes a member with its subscriptions and partitions. Its target has a tombstone of its own.
     fn forget(&mut self, id: &CompactString) {
-        if let Some(member) = self.members.remove(id) {
+        if let Some(member) = self.membership.members.remove(id) {
             self.index.told(id, &member.about, &MemberInfo::default());
             self.index.moved(id, &member.standing, &CurrentAssignment::default());
         }

@@ -5,10 +5,11 @@
 //! group, a member does not wait for others, and there is no leader.
 
 use crate::group::classic::{CONSUMER, FIRST_WITH_REQUIRED_ID};
-use crate::group::consumer::member::{Member, MemberState, rebalance_timeout_ms};
+use crate::group::consumer::member::{Member, rebalance_timeout_ms};
 use crate::group::consumer::settings::Migration;
 use crate::group::consumer::target::Speaker;
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Timer};
+use crate::group::membership::MemberState;
 use crate::group::{Client, embedded};
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
@@ -85,7 +86,7 @@ impl ConsumerGroup {
                 Ok((member.clone(), None))
             }
             None => {
-                let known = self.members.get(id).cloned();
+                let known = self.membership.members.get(id).cloned();
                 Ok((known.unwrap_or_else(|| Member::new(id.clone())), None))
             }
         }
@@ -123,7 +124,7 @@ impl ConsumerGroup {
         let goal = match &replaced {
             // A member that gets a rebalance after this request can report its partitions there, so no new target is
             // computed now.
-            Some(_) => (self.target_epoch >= epoch).then(|| self.last_goal(&speaker)),
+            Some(_) => (self.membership.target_epoch >= epoch).then(|| self.last_goal(&speaker)),
             None => Some(self.update_target(world, epoch, &speaker, &mut changes)),
         };
         let mut standing = member.standing.clone();
@@ -198,7 +199,7 @@ impl ConsumerGroup {
             return (Err(ErrorCode::InconsistentGroupProtocol), changes);
         }
         // A member that has to revoke partitions joins again anyway once it has done so.
-        if self.target_epoch > member.epoch() && member.standing.state != MemberState::Unrevoked {
+        if self.membership.target_epoch > member.epoch() && member.standing.state != MemberState::Unrevoked {
             let (id, patience) = (member.id.clone(), member.about.rebalance_timeout_ms);
             self.await_join(world, id, patience, &mut changes);
             return (Err(ErrorCode::RebalanceInProgress), changes);
@@ -239,7 +240,7 @@ impl ConsumerGroup {
         // The member must join again if there is a newer target, if it has partitions to revoke, or if those that it
         // waits for have become free.
         let joins = match member.standing.state {
-            _ if member.epoch() < self.target_epoch => true,
+            _ if member.epoch() < self.membership.target_epoch => true,
             MemberState::Unrevoked => true,
             MemberState::Unreleased => !self.awaits_release(member),
             MemberState::Stable | MemberState::Unknown => false,
@@ -268,7 +269,7 @@ impl ConsumerGroup {
     fn identify(&self, member: &MemberIdentity) -> Result<CompactString, ErrorCode> {
         let id = &member.member_id;
         let Some(instance) = &member.group_instance_id else {
-            let known = self.members.get(id).map(|member| member.id.clone());
+            let known = self.membership.members.get(id).map(|member| member.id.clone());
             return known.ok_or(ErrorCode::UnknownMemberId);
         };
         let known = self.with_instance(instance).ok_or(ErrorCode::UnknownMemberId)?;
@@ -287,7 +288,7 @@ impl ConsumerGroup {
         generation: i32,
     ) -> Result<(&Member, &ClassicMemberMetadata), ErrorCode> {
         let member = match instance {
-            None => self.members.get(id).ok_or(ErrorCode::UnknownMemberId)?,
+            None => self.membership.members.get(id).ok_or(ErrorCode::UnknownMemberId)?,
             Some(instance) => self.static_member(instance, id).map_err(|refusal| refusal.error)?,
         };
         let classic = member.about.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;

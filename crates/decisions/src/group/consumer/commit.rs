@@ -1,22 +1,9 @@
 //! Checks whether a client may commit or fetch offsets of a consumer group.
 
+use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
-use crate::group::consumer::{ConsumerGroup, Refusal};
+use crate::group::membership::{Committer, KNOWS_MEMBER_EPOCHS, Refusal};
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
-
-/// From this version of OffsetCommit on, clients know member epochs.
-const KNOWS_MEMBER_EPOCHS: i16 = 9;
-
-/// The client that commits, as described in OffsetCommit or TxnOffsetCommit.
-pub struct Committer<'a> {
-    pub member_id: &'a str,
-    pub instance_id: Option<&'a str>,
-    /// The member epoch, or the generation of a classic member. Negative if the client is no member.
-    pub epoch: i32,
-    pub is_transactional: bool,
-    /// The version of OffsetCommit. It is not looked at for transactional commits.
-    pub api_version: i16,
-}
 
 /// Which partitions a client may commit offsets for.
 #[derive(Debug)]
@@ -60,16 +47,10 @@ impl ConsumerGroup {
     /// Checks who commits. The caller must then check each partition with the returned permit.
     pub fn may_commit(&self, committer: &Committer<'_>) -> Result<Permit<'_>, Refusal> {
         let epoch = committer.epoch;
-        // An admin tool, or a consumer that assigns partitions manually.
-        if epoch < 0 && self.is_empty() {
+        if committer.needs_no_member(self.is_empty()) {
             return Ok(Permit::Everything);
         }
-        // Producers from before KIP-447 do not say which consumer they commit for.
-        let says_nothing = epoch == -1 && committer.member_id.is_empty() && committer.instance_id.is_none();
-        if committer.is_transactional && says_nothing {
-            return Ok(Permit::Everything);
-        }
-        let member = self.members.get(committer.member_id);
+        let member = self.membership.members.get(committer.member_id);
         let member = member.ok_or_else(|| self.unknown_member(committer.member_id))?;
         if !committer.is_transactional && !member.is_classic() && committer.api_version < KNOWS_MEMBER_EPOCHS {
             return Err(Refusal::new(
@@ -101,7 +82,7 @@ impl ConsumerGroup {
         // Kafka's message contains "null" if the request has no member id.
         let named = member_id.unwrap_or("null");
         let member = member_id
-            .and_then(|id| self.members.get(id))
+            .and_then(|id| self.membership.members.get(id))
             .ok_or_else(|| self.unknown_member(named))?;
         if epoch == member.epoch() {
             return Ok(());

@@ -3,6 +3,7 @@
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::{Member, PartitionEpochs, Partitions};
 use crate::group::hash;
+use crate::group::membership::GroupState;
 use crate::metadata::{CoordinatorInputs, Image};
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_schema::consumer_group_describe_response::{
@@ -11,56 +12,22 @@ use ottla_schema::consumer_group_describe_response::{
 use ottla_schema::list_groups_response::ListedGroup;
 use std::collections::BTreeMap;
 
-/// State of a consumer group, as in Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupState {
-    Empty,
-    /// The group epoch is higher than the epoch of the target assignment.
-    Assigning,
-    /// Some members have not reached their target assignment yet.
-    Reconciling,
-    /// Every member has its target assignment.
-    Stable,
-    Dead,
-}
-
-impl GroupState {
-    pub fn name(self) -> &'static str {
-        match self {
-            GroupState::Empty => "Empty",
-            GroupState::Assigning => "Assigning",
-            GroupState::Reconciling => "Reconciling",
-            GroupState::Stable => "Stable",
-            GroupState::Dead => "Dead",
-        }
-    }
-}
-
 impl ConsumerGroup {
-    /// The state is not stored. It follows from the epochs of the group, the target and the members.
     pub fn state(&self) -> GroupState {
-        if self.is_empty() {
-            GroupState::Empty
-        } else if self.epoch > self.target_epoch {
-            GroupState::Assigning
-        } else if self.members.values().all(|member| member.reached(self.target_epoch)) {
-            GroupState::Stable
-        } else {
-            GroupState::Reconciling
-        }
+        self.membership.state()
     }
 
     /// Describes the group and its members. It takes `&mut self` only to refresh the cached settings.
     pub fn describe(&mut self, world: &CoordinatorInputs) -> DescribedGroup {
         let asked = self.index.assignors.clone();
         let assignor = self.most_asked(world, &asked);
-        let mut members: Vec<_> = self.members.values().collect();
+        let mut members: Vec<_> = self.membership.members.values().collect();
         members.sort_by_key(|member| hash::place_in_table(&member.id));
         DescribedGroup {
             group_id: self.id.clone(),
             group_state: self.state().name().into(),
-            group_epoch: self.epoch,
-            assignment_epoch: self.target_epoch,
+            group_epoch: self.membership.epoch,
+            assignment_epoch: self.membership.target_epoch,
             assignor_name: assignor.name().into(),
             members: members
                 .into_iter()

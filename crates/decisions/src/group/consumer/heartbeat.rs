@@ -11,13 +11,12 @@
 
 use crate::group::Client;
 use crate::group::consumer::assignor::Assignor;
-use crate::group::consumer::member::{
-    CurrentAssignment, JOIN, LEAVE, LEAVE_FOR_NOW, Member, MemberInfo, MemberState, PartitionEpochs,
-};
+use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, PartitionEpochs};
 use crate::group::consumer::reconcile::ReconcileInput;
 use crate::group::consumer::resolve::RegexChange;
 use crate::group::consumer::target::{Goal, Speaker};
-use crate::group::consumer::{Changes, ConsumerGroup, Note, Outcome, Refusal, Timer};
+use crate::group::consumer::{Changes, ConsumerGroup, Note, Outcome, Timer};
+use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, MemberState, Refusal, is_blank};
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
@@ -159,7 +158,7 @@ impl ConsumerGroup {
     fn speaker(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(Member, Option<CompactString>), Refusal> {
         let (id, joins) = (&request.member_id, request.member_epoch == JOIN);
         let Some(instance) = &request.instance_id else {
-            let member = match self.members.get(id) {
+            let member = match self.membership.members.get(id) {
                 None if joins => Member::new(id.clone()),
                 known => known.cloned().ok_or_else(|| self.unknown_member(id))?,
             };
@@ -190,7 +189,7 @@ impl ConsumerGroup {
     /// which it replaces.
     pub(super) fn newcomer(&self, id: &CompactString, instance: &str) -> (Member, Option<CompactString>) {
         let Some(known) = self.with_instance(instance) else {
-            let known = self.members.get(id).cloned();
+            let known = self.membership.members.get(id).cloned();
             return (known.unwrap_or_else(|| Member::new(id.clone())), None);
         };
         let standing = CurrentAssignment {
@@ -208,7 +207,7 @@ impl ConsumerGroup {
 
     /// The static member that has this instance id now.
     pub(super) fn with_instance(&self, instance: &str) -> Option<&Member> {
-        self.members.get(self.index.instances.get(instance)?)
+        self.membership.members.get(self.index.instances.get(instance)?)
     }
 
     /// The static member with this instance id. If it has another member id by now, the caller was replaced and gets
@@ -229,18 +228,13 @@ impl ConsumerGroup {
     }
 
     pub(super) fn unknown_member(&self, id: &str) -> Refusal {
-        let message = format!("Member {id} is not a member of group {}.", self.id);
-        Refusal::new(ErrorCode::UnknownMemberId, message)
+        Refusal::unknown_member(&self.id, id)
     }
 
     /// Refuses a new member if the group has reached `group.consumer.max.size`.
     pub(super) fn refuse_if_full(&mut self, world: &CoordinatorInputs, id: &CompactString) -> Result<(), Refusal> {
         let most = self.settings(world).max_size;
-        if self.members.len() < most || self.members.contains_key(id) {
-            return Ok(());
-        }
-        let message = format!("The consumer group has reached its maximum capacity of {most} members.");
-        Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
+        self.membership.check_size("consumer", id, most)
     }
 
     /// The records that move a static member's metadata, target and partitions from its old member id to the new one.
@@ -262,7 +256,7 @@ impl ConsumerGroup {
     ) -> i32 {
         // Most heartbeats end here: neither the subscription nor the cluster's metadata has changed.
         if !bump && self.soft.checked == Some(world.image.offset) {
-            return self.epoch;
+            return self.membership.epoch;
         }
         let mut hashes = std::mem::take(&mut self.soft.hashes);
         let hash = if speaker.about == &speaker.member.about {
@@ -271,8 +265,8 @@ impl ConsumerGroup {
             hashes.group_hash(&world.image, self.topics_with(speaker).keys())
         };
         self.soft.hashes = hashes;
-        let mut epoch = self.epoch;
-        if bump || hash != self.metadata_hash {
+        let mut epoch = self.membership.epoch;
+        if bump || hash != self.membership.metadata_hash {
             epoch = epoch.saturating_add(1);
             records.push(self.epoch_record(epoch, hash));
         }
@@ -334,25 +328,11 @@ fn assignment(held: &PartitionEpochs) -> Assignment {
     }
 }
 
-/// Checks the member's epoch. A member that missed the response with its new epoch may still send the previous one,
-/// if it owns no partition outside of its assignment.
 fn check_epoch(standing: &CurrentAssignment, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
-    let (said, known) = (request.member_epoch, standing.epoch);
-    if said == JOIN || said == known {
-        return Ok(());
-    }
     let owned = request.topic_partitions.as_deref();
-    let heard_nothing =
-        said == standing.previous_epoch && owned.is_some_and(|owned| is_within(owned, &standing.assigned));
-    if said < known && heard_nothing {
-        return Ok(());
-    }
-    let compared = if said > known { "greater" } else { "smaller" };
-    let message = format!(
-        "The consumer group member has a {compared} member epoch ({said}) than the one known by the group coordinator \
-         ({known}). The member must abandon all its partitions and rejoin."
-    );
-    Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
+    standing.check_epoch("consumer", request.member_epoch, |assigned| {
+        owned.is_some_and(|owned| is_within(owned, assigned))
+    })
 }
 
 /// Whether all partitions that the member reports as owned are assigned to it.
@@ -366,7 +346,6 @@ fn is_within(owned: &[TopicPartitions], assigned: &PartitionEpochs) -> bool {
 /// Validates the fields of a request. The error messages have Kafka's wording.
 fn check(request: &ConsumerGroupHeartbeatRequest, version: i16, assignors: &[Assignor]) -> Result<(), Refusal> {
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
-    let is_blank = |text: &str| text.trim_matches(|letter| letter <= ' ').is_empty();
     let is_given_blank = |text: &Option<CompactString>| text.as_deref().is_some_and(is_blank);
     let needs_id = version >= CLIENT_CHOOSES_ID || request.member_epoch > 0 || request.member_epoch == LEAVE;
     if needs_id && is_blank(&request.member_id) {

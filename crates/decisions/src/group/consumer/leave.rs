@@ -1,7 +1,7 @@
 //! Members leave the group: by themselves, after a timeout, or temporarily.
 
-use crate::group::consumer::member::LEAVE_FOR_NOW;
-use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Outcome, Refusal, Timer};
+use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Outcome, Timer};
+use crate::group::membership::{LEAVE_FOR_NOW, Refusal};
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
@@ -21,7 +21,7 @@ impl ConsumerGroup {
     ) -> Result<Outcome, Refusal> {
         let id = &request.member_id;
         let member = match &request.instance_id {
-            None => self.members.get(id).ok_or_else(|| self.unknown_member(id))?,
+            None => self.membership.members.get(id).ok_or_else(|| self.unknown_member(id))?,
             Some(instance) => self.static_member(instance, id)?,
         };
         let changes = if request.member_epoch == LEAVE_FOR_NOW {
@@ -49,7 +49,7 @@ impl ConsumerGroup {
                 // A member that has revoked its partitions has moved to a new epoch. If its epoch is still the same, it
                 // is stuck.
                 let since = self.soft.revoking_since.remove(id);
-                let still = self.members.get(id).map(|member| member.epoch());
+                let still = self.membership.members.get(id).map(|member| member.epoch());
                 if since.is_some() && since == still {
                     self.fence(world, id)
                 } else {
@@ -74,7 +74,7 @@ impl ConsumerGroup {
     pub fn fence_all(&mut self, world: &CoordinatorInputs, ids: &[CompactString]) -> Changes {
         let leaving: BTreeSet<CompactString> = ids
             .iter()
-            .filter(|id| self.members.contains_key(*id))
+            .filter(|id| self.membership.members.contains_key(*id))
             .cloned()
             .collect();
         let mut changes = Changes::default();
@@ -92,7 +92,7 @@ impl ConsumerGroup {
         // For each topic, how many subscriptions end with these members.
         let mut less: BTreeMap<&CompactString, usize> = BTreeMap::new();
         let mut patterns: BTreeMap<&CompactString, usize> = BTreeMap::new();
-        for member in leaving.iter().filter_map(|id| self.members.get(id)) {
+        for member in leaving.iter().filter_map(|id| self.membership.members.get(id)) {
             changes.records.extend(self.member_tombstones(&member.id));
             changes.timers.extend(stopped(&member.id));
             let about = &member.about;
@@ -118,13 +118,13 @@ impl ConsumerGroup {
         // If the set of subscribed topics stays the same, the hash does too. Avoid computing it again, because many
         // members may leave one after the other.
         let hash = if self.soft.checked == Some(world.image.offset) && less.keys().all(|topic| stays(topic)) {
-            self.metadata_hash
+            self.membership.metadata_hash
         } else {
             let left = counts.keys().filter(|topic| stays(topic));
             self.soft.hashes.group_hash(&world.image, left)
         };
         changes.notes.push(Note::Checked(world.image.offset));
-        let epoch = self.epoch.saturating_add(1);
+        let epoch = self.membership.epoch.saturating_add(1);
         changes.records.push(self.epoch_record(epoch, hash));
         changes
     }
@@ -132,7 +132,7 @@ impl ConsumerGroup {
     /// Stops all timers of the group.
     pub fn stopped_timers(&self) -> impl Iterator<Item = (Timer, Option<Uptime>)> {
         let own = [Timer::Resolve, Timer::Assign].map(|timer| (timer, None));
-        self.members.keys().flat_map(stopped).chain(own)
+        self.membership.members.keys().flat_map(stopped).chain(own)
     }
 
     /// Only a group without members may be deleted.

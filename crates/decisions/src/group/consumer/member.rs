@@ -1,7 +1,8 @@
 //! A member of a consumer group: what it has reported, and how far it is on the way to its target.
 
-use crate::group::Client;
+use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, MemberState, Standing};
 use crate::group::sorted::{SortedMap, SortedSet};
+use crate::group::{Client, membership};
 use crate::metadata::Image;
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -17,25 +18,15 @@ use ottla_schema::join_group_request::JoinGroupRequest;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-/// Member epoch in the heartbeat with which a member joins.
-pub const JOIN: i32 = 0;
-/// Member epoch in the heartbeat with which a member leaves.
-pub const LEAVE: i32 = -1;
-/// Member epoch in the heartbeat with which a static member leaves temporarily.
-pub const LEAVE_FOR_NOW: i32 = -2;
-
 /// Partitions by topic.
 pub type Partitions = SortedMap<Uuid, SortedSet<PartitionId>>;
 /// Partitions by topic, each with the epoch at which the member got it.
 pub type PartitionEpochs = SortedMap<Uuid, SortedMap<PartitionId, i32>>;
 
-/// A member of a consumer group. Its two parts are stored in separate records, and are shared so that a clone is cheap.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Member {
-    pub id: CompactString,
-    pub about: Arc<MemberInfo>,
-    pub standing: Arc<CurrentAssignment>,
-}
+/// A member of a consumer group.
+pub type Member = membership::Member<MemberInfo, PartitionEpochs>;
+/// The member's epochs and partitions: the value of its current assignment record.
+pub type CurrentAssignment = Standing<PartitionEpochs>;
 
 /// Data that a member has reported: the value of its metadata record.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,53 +48,9 @@ pub struct MemberInfo {
     pub classic: Option<ClassicMemberMetadata>,
 }
 
-/// The member's epochs and partitions: the value of its current assignment record.
-#[derive(Clone, Debug, PartialEq)]
-pub struct CurrentAssignment {
-    /// The member epoch: that of the last target assignment for which the member has revoked everything it had to.
-    pub epoch: i32,
-    /// The epoch before the last step. A member that has missed a response may still send it.
-    pub previous_epoch: i32,
-    pub state: MemberState,
-    /// Partitions that the member may read.
-    pub assigned: PartitionEpochs,
-    /// Partitions that the member must revoke before it moves to the next epoch.
-    pub revoking: PartitionEpochs,
-}
-
-/// State of a member during a rebalance, as in Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberState {
-    /// The member has all partitions of its target at its epoch.
-    Stable,
-    /// The member still has to revoke partitions.
-    Unrevoked,
-    /// The member waits for partitions that other members have not revoked yet.
-    Unreleased,
-    /// A state from a later release.
-    Unknown,
-}
-
 impl Member {
-    pub fn new(id: CompactString) -> Member {
-        Member {
-            id,
-            about: Arc::new(MemberInfo::default()),
-            standing: Arc::new(CurrentAssignment::default()),
-        }
-    }
-
-    pub fn epoch(&self) -> i32 {
-        self.standing.epoch
-    }
-
     pub fn is_classic(&self) -> bool {
         self.about.classic.is_some()
-    }
-
-    /// Whether the member has completely reached its target of this epoch.
-    pub fn reached(&self, epoch: i32) -> bool {
-        self.standing.state == MemberState::Stable && self.standing.epoch == epoch
     }
 }
 
@@ -299,7 +246,7 @@ impl CurrentAssignment {
         CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            state: MemberState::from_code(value.state),
+            state: state_of(value.state),
             assigned: read_held(&value.assigned_partitions, epoch),
             revoking: read_held(&value.partitions_pending_revocation, epoch),
         }
@@ -309,7 +256,7 @@ impl CurrentAssignment {
         ConsumerGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
-            state: self.state.code(),
+            state: state_code(self.state),
             assigned_partitions: write_held(&self.assigned),
             partitions_pending_revocation: write_held(&self.revoking),
         }
@@ -353,24 +300,22 @@ fn write_held(held: &PartitionEpochs) -> Vec<current::TopicPartitions> {
     written.collect()
 }
 
-impl MemberState {
-    /// The number that stands for this state in the current assignment record.
-    pub fn code(self) -> i8 {
-        match self {
-            MemberState::Stable => 0,
-            MemberState::Unrevoked => 1,
-            MemberState::Unreleased => 2,
-            MemberState::Unknown => 127,
-        }
+/// The number that stands for this state in the current assignment record.
+fn state_code(state: MemberState) -> i8 {
+    match state {
+        MemberState::Stable => 0,
+        MemberState::Unrevoked => 1,
+        MemberState::Unreleased => 2,
+        MemberState::Unknown => 127,
     }
+}
 
-    pub fn from_code(code: i8) -> MemberState {
-        match code {
-            0 => MemberState::Stable,
-            1 => MemberState::Unrevoked,
-            2 => MemberState::Unreleased,
-            _ => MemberState::Unknown,
-        }
+fn state_of(code: i8) -> MemberState {
+    match code {
+        0 => MemberState::Stable,
+        1 => MemberState::Unrevoked,
+        2 => MemberState::Unreleased,
+        _ => MemberState::Unknown,
     }
 }
 

@@ -2,9 +2,10 @@
 //! the consumer protocol leaves, is fenced, or is replaced by a static member with the classic protocol.
 
 use crate::group::classic::ClassicGroup;
+use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
-use crate::group::consumer::{ConsumerGroup, Refusal};
 use crate::group::embedded;
+use crate::group::membership::Refusal;
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
@@ -69,15 +70,15 @@ impl ConsumerGroup {
 
     /// Whether the group becomes a classic group when these members leave. All of them must be members.
     pub(super) fn downgrades_without(&mut self, world: &CoordinatorInputs, leaving: &BTreeSet<CompactString>) -> bool {
-        let known = leaving.iter().filter_map(|id| self.members.get(id));
+        let known = leaving.iter().filter_map(|id| self.membership.members.get(id));
         let classic = known.filter(|member| member.is_classic()).count();
-        let staying = self.members.len() - leaving.len();
+        let staying = self.membership.members.len() - leaving.len();
         self.index.classic - classic == staying && staying > 0 && self.may_downgrade(world, staying)
     }
 
     /// Whether the group becomes a classic group when a classic static member replaces this one.
     pub(super) fn downgrades_replacing(&mut self, world: &CoordinatorInputs, replaced: &Member) -> bool {
-        let members = self.members.len();
+        let members = self.membership.members.len();
         !replaced.is_classic() && self.index.classic + 1 == members && self.may_downgrade(world, members)
     }
 

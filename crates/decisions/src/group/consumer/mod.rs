@@ -18,7 +18,6 @@ pub(crate) mod assignor;
 mod classic;
 pub(crate) mod commit;
 mod describe;
-pub(in crate::group) mod hash;
 mod heartbeat;
 mod index;
 mod leave;
@@ -41,13 +40,12 @@ mod write;
 
 use crate::group::VisibleTopics;
 pub use crate::group::consumer::apply::subject;
-pub use crate::group::consumer::describe::GroupState;
-use crate::group::consumer::hash::TopicHashes;
 use crate::group::consumer::index::Index;
-use crate::group::consumer::member::{Member, MemberState, Partitions};
+use crate::group::consumer::member::{Member, Partitions};
 pub use crate::group::consumer::migration::Downgrade;
 pub use crate::group::consumer::regex::{Pattern, fault};
 use crate::group::consumer::settings::ConsumerGroupSettings;
+use crate::group::membership::{FIRST_EPOCH, MemberState, Membership, Refusal, TopicHashes};
 use crate::group::records::Record;
 use crate::group::sorted::{SortedMap, SortedSet};
 use crate::metadata::CoordinatorInputs;
@@ -58,21 +56,7 @@ use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatRespo
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An error response to a member. The message is sent to the client and follows Kafka's wording.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    pub error: ErrorCode,
-    pub message: String,
-}
-
 impl Refusal {
-    pub fn new(error: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal {
-            error,
-            message: message.into(),
-        }
-    }
-
     /// The error for a classic group that cannot be converted.
     pub(crate) fn cannot_upgrade(id: &str, why: &str) -> Refusal {
         let message = format!("Cannot upgrade classic group {id} to consumer group because {why}");
@@ -150,30 +134,15 @@ struct Resolved {
     timestamp: Timestamp,
 }
 
-/// Epoch of a group without records. The first member increases it.
-const FIRST_EPOCH: i32 = 1;
-
 /// A consumer group: its members, their target assignment, and how far each member has come towards it.
 #[derive(Debug)]
 pub struct ConsumerGroup {
     pub id: CompactString,
-    /// The group epoch. It increases when members, subscriptions or subscribed topics change in a way that needs a new
-    /// assignment.
-    epoch: i32,
-    /// Hash of the subscribed topics' metadata at the group epoch; see `hash.rs`.
-    metadata_hash: i64,
+    membership: Membership<Member, Arc<Partitions>>,
     /// Whether the log contains a record with the group epoch.
     is_written: bool,
     /// Kafka before 4.1 wrote a record with partition metadata. If there is one, it gets a tombstone.
     has_partition_record: bool,
-    /// By member id.
-    members: SortedMap<CompactString, Member>,
-    /// The target assignment, by member id.
-    targets: SortedMap<CompactString, Arc<Partitions>>,
-    /// The group epoch for which `targets` was computed. While it is below `epoch`, a new assignment is due.
-    target_epoch: i32,
-    /// When the target assignment was computed; 0 if unknown.
-    target_timestamp: Timestamp,
     /// The matching topics of each pattern that members subscribe to.
     resolved: BTreeMap<CompactString, Resolved>,
     /// Counters and lookup tables over `members` and `resolved`. They are rebuilt as the records are applied.
@@ -212,15 +181,9 @@ impl ConsumerGroup {
     pub fn new(id: CompactString) -> ConsumerGroup {
         ConsumerGroup {
             id,
-            epoch: FIRST_EPOCH,
-            metadata_hash: 0,
+            membership: Membership::default(),
             is_written: false,
             has_partition_record: false,
-            members: SortedMap::new(),
-            targets: SortedMap::new(),
-            // A new group begins with an empty target assignment for its first epoch.
-            target_epoch: FIRST_EPOCH,
-            target_timestamp: 0,
             resolved: BTreeMap::new(),
             index: Index::default(),
             soft: Soft::default(),
@@ -231,23 +194,23 @@ impl ConsumerGroup {
     pub fn is_gone(&self) -> bool {
         !self.is_written
             && !self.has_partition_record
-            && self.members.is_empty()
-            && self.targets.is_empty()
+            && self.membership.members.is_empty()
+            && self.membership.targets.is_empty()
             && self.resolved.is_empty()
-            && self.target_epoch <= FIRST_EPOCH
-            && self.target_timestamp == 0
+            && self.membership.target_epoch <= FIRST_EPOCH
+            && self.membership.target_timestamp == 0
     }
 
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty()
+        self.membership.members.is_empty()
     }
 
     pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.values()
+        self.membership.members.values()
     }
 
     pub fn member(&self, id: &str) -> Option<&Member> {
-        self.members.get(id)
+        self.membership.members.get(id)
     }
 
     /// Whether any member subscribes to the topic, by name or by a pattern that has matched it. The offsets of such a
@@ -265,8 +228,8 @@ impl ConsumerGroup {
     /// Returns the timers of a group that was just loaded.
     pub fn loaded(&mut self, world: &CoordinatorInputs) -> Vec<(Timer, Option<Uptime>)> {
         let session = i64::from(self.settings(world).session_timeout_ms);
-        let mut timers = Vec::with_capacity(self.members.len());
-        for member in self.members.values() {
+        let mut timers = Vec::with_capacity(self.membership.members.len());
+        for member in self.membership.members.values() {
             timers.push((Timer::Session(member.id.clone()), Some(world.uptime + session)));
             // The log does not say since when the member is revoking, so it gets a full rebalance timeout again.
             if member.standing.state == MemberState::Unrevoked {
@@ -305,18 +268,18 @@ impl ConsumerGroup {
             .soft
             .settings
             .take()
-            .filter(|settings| settings.are_of(&self.id, world));
+            .filter(|settings| settings.source.is_current(&self.id, world));
         self.soft
             .settings
             .insert(current.unwrap_or_else(|| ConsumerGroupSettings::of(&self.id, world)))
     }
 
     pub fn epoch(&self) -> i32 {
-        self.epoch
+        self.membership.epoch
     }
 
     /// The member's part of the target assignment; empty if it has none yet.
     pub fn target(&self, member: &str) -> Arc<Partitions> {
-        self.targets.get(member).cloned().unwrap_or_default()
+        self.membership.targets.get(member).cloned().unwrap_or_default()
     }
 }

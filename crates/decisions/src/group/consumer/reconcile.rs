@@ -3,8 +3,8 @@
 //! The member first revokes the partitions that it must give up, and keeps its old epoch until then. Then it moves to
 //! the new epoch and gets the partitions that are free. The rest follow when other members have revoked them.
 
-use crate::group::consumer::Refusal;
-use crate::group::consumer::member::{CurrentAssignment, MemberState, PartitionEpochs, Partitions};
+use crate::group::consumer::member::{CurrentAssignment, PartitionEpochs, Partitions};
+use crate::group::membership::{MemberState, Refusal};
 use crate::group::sorted::SortedSet;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_schema::consumer_group_heartbeat_request::TopicPartitions;

@@ -7,7 +7,8 @@ use crate::group::VisibleTopics;
 use crate::group::consumer::index::{decrease, increase};
 use crate::group::consumer::matching::Meaning;
 use crate::group::consumer::target::Speaker;
-use crate::group::consumer::{Changes, ConsumerGroup, Note, Refusal, Resolved, Timer};
+use crate::group::consumer::{Changes, ConsumerGroup, Note, Resolved, Timer};
+use crate::group::membership::Refusal;
 use crate::group::sorted::SortedMap;
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
@@ -161,8 +162,8 @@ impl ConsumerGroup {
         self.soft.resolved_topics = Some(topics_as_number(image));
         let mut changes = Changes::default();
         let hash = self.soft.hashes.group_hash(&world.image, self.index.topics.keys());
-        if changed || hash != self.metadata_hash {
-            let epoch = self.epoch.saturating_add(1);
+        if changed || hash != self.membership.metadata_hash {
+            let epoch = self.membership.epoch.saturating_add(1);
             changes.records.push(self.epoch_record(epoch, hash));
             changes.notes.push(Note::Checked(world.image.offset));
         }

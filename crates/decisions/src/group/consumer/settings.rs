@@ -1,10 +1,9 @@
 //! Configuration of a group. It is cached until the group's or the broker's configuration changes.
 
 use crate::group::consumer::assignor::Assignor;
-use crate::metadata::{ConfigMap, ConfigResource, CoordinatorInputs, ResourceKind};
+use crate::group::membership::SettingsSource;
+use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::config::{BrokerConfig, Properties, group};
-use std::sync::Arc;
 
 /// Value of `group.consumer.migration.policy`: in which direction a group with members can change its protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,27 +49,15 @@ pub struct ConsumerGroupSettings {
     /// The assignors that members may ask for, from `group.consumer.assignors`, in that order.
     pub assignors: Vec<Assignor>,
     pub migration: Migration,
-    /// The broker's configuration from which the values were read, kept to notice a change.
-    broker: Arc<BrokerConfig>,
-    /// The group's own dynamic configs from which the values were read, if it has any.
-    own: Option<Arc<ConfigMap>>,
+    pub source: SettingsSource,
 }
 
 impl ConsumerGroupSettings {
-    /// Reads the values for this group. Its own configs override the broker's; if they are invalid, the broker's apply.
+    /// Reads the values for this group.
     pub fn of(id: &CompactString, world: &CoordinatorInputs) -> ConsumerGroupSettings {
         let broker = world.config.values();
-        let own = own(id, world).cloned();
-        let given: Properties = own
-            .iter()
-            .flat_map(|own| own.iter())
-            .map(|(key, text)| (key.to_string(), text.to_string()))
-            .collect();
-        let values = group::effective(&world.config, &given).ok();
-        let value = |name: &str| match &values {
-            Some(values) => values.int(name),
-            None => broker.int(&format!("group.{name}")),
-        };
+        let source = SettingsSource::of(id, world);
+        let value = source.integers();
         let assignors = broker.list("group.consumer.assignors").iter();
         ConsumerGroupSettings {
             session_timeout_ms: value("consumer.session.timeout.ms"),
@@ -80,30 +67,12 @@ impl ConsumerGroupSettings {
             regex_refresh_interval_ms: broker.int("group.consumer.regex.refresh.interval.ms"),
             migration: Migration::named(broker.text("group.consumer.migration.policy").unwrap_or_default()),
             assignors: assignors.filter_map(|name| Assignor::named(name)).collect(),
-            broker: world.config.clone(),
-            own,
+            source,
         }
-    }
-
-    /// Whether these settings are still up to date. A changed configuration is a new `Arc`, so comparing pointers is
-    /// enough.
-    pub fn are_of(&self, id: &CompactString, world: &CoordinatorInputs) -> bool {
-        let same = match (&self.own, own(id, world)) {
-            (None, None) => true,
-            (Some(ours), Some(theirs)) => Arc::ptr_eq(ours, theirs),
-            _ => false,
-        };
-        same && Arc::ptr_eq(&self.broker, &world.config)
     }
 
     /// The first configured assignor is the default.
     pub fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
-}
-
-fn own<'a>(id: &CompactString, world: &'a CoordinatorInputs) -> Option<&'a Arc<ConfigMap>> {
-    world
-        .image
-        .config(&ConfigResource::new(ResourceKind::Group, id.clone()))
 }

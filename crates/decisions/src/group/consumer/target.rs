@@ -5,14 +5,15 @@
 //! starts a background task (`begin_assigning`), and members keep their old targets until `finish_assigning` has
 //! written the new ones.
 
+use crate::group::VisibleTopics;
 use crate::group::consumer::assignment_input::{AssignmentInput, Enrolled};
 use crate::group::consumer::assignor::Assignor;
 use crate::group::consumer::index::{decrease, increase};
 use crate::group::consumer::member::{Member, MemberInfo, Partitions, topic_ids};
 use crate::group::consumer::{Changes, ConsumerGroup, Timer};
+use crate::group::membership::first_batch;
 use crate::group::records::Record;
 use crate::group::sorted::SortedMap;
-use crate::group::{VisibleTopics, size};
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_base::types::Uuid;
@@ -50,7 +51,7 @@ impl ConsumerGroup {
     /// The member's part of the current target assignment.
     pub(super) fn last_goal(&self, speaker: &Speaker<'_>) -> Goal {
         Goal {
-            epoch: self.target_epoch,
+            epoch: self.membership.target_epoch,
             target: self.target(speaker.replaces.unwrap_or(&speaker.member.id)),
         }
     }
@@ -64,11 +65,8 @@ impl ConsumerGroup {
         speaker: &Speaker<'_>,
         changes: &mut Changes,
     ) -> Goal {
-        let interval = i64::from(self.settings(world).assignment_interval_ms);
-        // If the last assignment seems to be in the future, the clock was set back. Do not wait in that case.
-        let since = world.now - self.target_timestamp;
-        let is_time = interval == 0 || !(0..interval).contains(&since);
-        if self.target_epoch >= epoch || !is_time {
+        let interval = self.settings(world).assignment_interval_ms;
+        if !self.membership.is_assignment_due(epoch, world.now, interval) {
             return self.last_goal(speaker);
         }
         let assignor = self.preferred_assignor(world, speaker);
@@ -103,7 +101,7 @@ impl ConsumerGroup {
     /// Whether computing the assignment would delay other groups. If so, a background task computes it and members
     /// learn of it with a later heartbeat.
     fn takes_long_to_assign(&self, assignor: Assignor) -> bool {
-        let (members, topics) = (self.members.len(), &self.index.topics);
+        let (members, topics) = (self.membership.members.len(), &self.index.topics);
         if members > MOST_IN_A_BATCH || members * topics.len() <= MOST_AT_ONCE {
             return members > MOST_IN_A_BATCH;
         }
@@ -124,7 +122,7 @@ impl ConsumerGroup {
         assignor: Assignor,
         among: impl Fn(&CompactString) -> bool,
     ) -> AssignmentInput {
-        let members = self.members.values().filter(|member| among(&member.id));
+        let members = self.membership.members.values().filter(|member| among(&member.id));
         let members = members.map(|member| Enrolled {
             id: member.id.clone(),
             about: member.about.clone(),
@@ -150,7 +148,7 @@ impl ConsumerGroup {
         known_as: Option<&CompactString>,
         target: &Arc<Partitions>,
     ) -> Option<Record> {
-        let written = self.targets.get(known_as.unwrap_or(id));
+        let written = self.membership.targets.get(known_as.unwrap_or(id));
         let is_new = written.is_none_or(|written| !Arc::ptr_eq(written, target) && **written != **target);
         is_new.then(|| self.target_member_record(id, Some(target)))
     }
@@ -160,7 +158,7 @@ impl ConsumerGroup {
         self.soft.is_assigning = true;
         let asked = self.index.assignors.clone();
         let assignor = self.most_asked(world, &asked);
-        self.assignment_input(world, self.epoch, assignor, |_| true)
+        self.assignment_input(world, self.membership.epoch, assignor, |_| true)
     }
 
     /// Writes as many of the computed targets as fit into `room` bytes, and returns whether that was all.
@@ -175,24 +173,19 @@ impl ConsumerGroup {
         room: usize,
     ) -> (Changes, bool) {
         let mut changes = Changes::default();
-        let here = targets.iter().filter(|(id, _)| self.members.contains_key(id));
-        let has_all = here.clone().count() == self.members.len();
-        if epoch > self.target_epoch && (has_all || self.epoch > epoch) {
-            let mut left = room;
-            for record in here.filter_map(|(id, target)| self.new_target(id, None, target)) {
-                let size = size::of(&record, changes.records.len());
-                if size > left && !changes.records.is_empty() {
-                    return (changes, false);
-                }
-                left = left.saturating_sub(size);
-                changes.records.push(record);
-            }
+        let here = targets
+            .iter()
+            .filter(|(id, _)| self.membership.members.contains_key(id));
+        let has_all = here.clone().count() == self.membership.members.len();
+        if epoch > self.membership.target_epoch && (has_all || self.membership.epoch > epoch) {
+            let changed = here.filter_map(|(id, target)| self.new_target(id, None, target));
             // The record with the epoch comes last. Until it is written, members keep their old targets.
-            let last = self.target_record(Some((epoch, world.now)));
-            if size::of(&last, changes.records.len()) > left && !changes.records.is_empty() {
+            let records = changed.chain([self.target_record(Some((epoch, world.now)))]);
+            let is_all;
+            (changes.records, is_all) = first_batch(records, room);
+            if !is_all {
                 return (changes, false);
             }
-            changes.records.push(last);
         }
         self.soft.is_assigning = false;
         (changes, true)

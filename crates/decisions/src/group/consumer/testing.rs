@@ -1,7 +1,8 @@
 //! A clock and members for tests of consumer groups.
 
 use crate::group::consumer::matching::Matching;
-use crate::group::consumer::{Changes, ConsumerGroup, Refusal, Timer};
+use crate::group::consumer::{Changes, ConsumerGroup, Timer};
+use crate::group::membership::Refusal;
 use crate::group::records::Record;
 use crate::group::{Client, VisibleTopics, consumer};
 pub use crate::metadata::testing::Cluster;
@@ -182,14 +183,21 @@ impl House {
 impl ConsumerGroup {
     /// The state that must be the same after the group is loaded from the log.
     pub fn hard_state(&self) -> String {
-        let target = (self.target_epoch.max(1), self.target_timestamp, &self.targets);
+        let target = (
+            self.membership.target_epoch.max(1),
+            self.membership.target_timestamp,
+            &self.membership.targets,
+        );
         let group = (
-            self.epoch,
-            self.metadata_hash,
+            self.membership.epoch,
+            self.membership.metadata_hash,
             self.is_written,
             self.has_partition_record,
         );
-        format!("{group:?} {target:?} {:#?} {:?}", self.members, self.resolved)
+        format!(
+            "{group:?} {target:?} {:#?} {:?}",
+            self.membership.members, self.resolved
+        )
     }
 
     pub fn same_index(&self, other: &ConsumerGroup) -> bool {

@@ -117,10 +117,14 @@ impl ConsumerGroup {
     /// Like `tombstones`, but `named` gives the id that each member has in the log. The ids can differ when the group
     /// becomes a classic group while it still has members.
     pub(super) fn tombstones_where(&self, named: impl Fn(&CompactString) -> CompactString) -> Vec<Record> {
-        let members: Vec<CompactString> = self.members.keys().map(&named).collect();
+        let members: Vec<CompactString> = self.membership.members.keys().map(&named).collect();
         let mut records: Vec<Record> = members.iter().map(|id| self.current_record(id, None)).collect();
         // In an incomplete log, a target may exist without its member.
-        let others = self.targets.keys().filter(|id| !self.members.contains_key(*id));
+        let others = self
+            .membership
+            .targets
+            .keys()
+            .filter(|id| !self.membership.members.contains_key(*id));
         let mut targets: Vec<&CompactString> = members.iter().chain(others).collect();
         targets.sort_unstable();
         targets.dedup();

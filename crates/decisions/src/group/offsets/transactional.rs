@@ -2,8 +2,9 @@
 //! consumer is still a member (KIP-447).
 
 use crate::group::Groups;
-use crate::group::consumer::commit::{Committer, Permit};
+use crate::group::consumer::commit::Permit;
 use crate::group::groups::Group;
+use crate::group::membership::Committer;
 use crate::group::offsets::commit::{is_too_long, outcome};
 use crate::group::offsets::key;
 use crate::group::records::Record;
@@ -33,13 +34,7 @@ impl Groups {
         match self.groups.get(&request.group_id) {
             Some(Group::Classic(group)) => group.check_transactional_commit(member, instance, generation)?,
             Some(Group::Consumer(group)) => {
-                let committer = Committer {
-                    member_id: member,
-                    instance_id: instance,
-                    epoch: generation,
-                    is_transactional: true,
-                    api_version: 0,
-                };
+                let committer = Committer::in_transaction(request);
                 let permit = group.may_commit(&committer).map_err(|refusal| refusal.error)?;
                 check_partitions(&permit, request)?;
             }

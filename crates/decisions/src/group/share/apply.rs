@@ -104,29 +104,37 @@ impl ShareGroup {
     fn apply(&mut self, record: &Record) {
         self.settled_at = None;
         match record {
-            Record::ShareGroup(_, Some(value)) => (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash),
-            Record::ShareMember(key, Some(value)) => {
-                let metadata = &mut self.members.entry(key.member_id.clone()).or_default().metadata;
-                *metadata = value.clone();
-                metadata.subscribed_topic_names.sort_unstable();
+            Record::ShareGroup(_, Some(value)) => {
+                (self.membership.epoch, self.membership.metadata_hash) = (value.epoch, value.metadata_hash)
             }
-            Record::ShareMember(key, None) => drop(self.members.remove(&key.member_id)),
+            Record::ShareMember(key, Some(value)) => {
+                let mut metadata = value.clone();
+                metadata.subscribed_topic_names.sort_unstable();
+                self.membership
+                    .members
+                    .change(key.member_id.clone(), |member| member.metadata = metadata);
+            }
+            Record::ShareMember(key, None) => drop(self.membership.members.remove(&key.member_id)),
             Record::ShareCurrent(key, Some(value)) => {
-                let member = self.members.entry(key.member_id.clone()).or_default();
-                (member.epoch, member.previous_epoch) = (value.member_epoch, value.previous_member_epoch);
-                let topics = value.assigned_partitions.iter();
-                member.assigned = topics
-                    .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
-                    .collect();
+                self.membership.members.change(key.member_id.clone(), |member| {
+                    (member.epoch, member.previous_epoch) = (value.member_epoch, value.previous_member_epoch);
+                    let topics = value.assigned_partitions.iter();
+                    member.assigned = topics
+                        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+                        .collect();
+                });
             }
             Record::ShareTargetMember(key, Some(value)) => {
                 let topics = value.topic_partitions.iter();
                 let assignment = topics.map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()));
-                self.targets.insert(key.member_id.clone(), assignment.collect());
+                self.membership
+                    .targets
+                    .insert(key.member_id.clone(), assignment.collect());
             }
-            Record::ShareTargetMember(key, None) => drop(self.targets.remove(&key.member_id)),
+            Record::ShareTargetMember(key, None) => drop(self.membership.targets.remove(&key.member_id)),
             Record::ShareTarget(_, Some(value)) => {
-                (self.target_epoch, self.target_time) = (value.assignment_epoch, value.assignment_timestamp);
+                (self.membership.target_epoch, self.membership.target_timestamp) =
+                    (value.assignment_epoch, value.assignment_timestamp);
             }
             Record::SharePartitions(_, value) => {
                 self.partitions = value.as_ref().map(StatePartitions::of).unwrap_or_default()

@@ -1,11 +1,13 @@
 //! ShareGroupHeartbeat: members join, stay and leave, and learn their assignments.
 
 use crate::group::groups::Group;
+use crate::group::membership::{JOIN, LEAVE, RETRY_MS, Refusal, write};
 use crate::group::records::Record;
 use crate::group::share::assignor::{Subscriptions, assign};
-use crate::group::share::partitions::{initialization_deadline, write};
+use crate::group::share::partitions::initialization_deadline;
 use crate::group::share::{Member, PartitionSet, ShareGroup, SharePartitions, not_found};
 use crate::group::size::LONGEST_TEXT;
+use crate::group::sorted::SortedMap;
 use crate::group::turn::Turn;
 use crate::group::{Client, Groups, Timer};
 use crate::metadata::Image;
@@ -17,14 +19,7 @@ use ottla_schema::share_group_heartbeat_response::{Assignment, ShareGroupHeartbe
 use ottla_schema::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 use ottla_schema::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_schema::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
-use std::collections::{BTreeMap, BTreeSet};
-
-// Member epochs with a special meaning.
-const JOIN: i32 = 0;
-const LEAVE: i32 = -1;
-
-/// Delay before the removal of a silent member is tried again, if its records could not be written.
-const RETRY_MS: i32 = 10_000;
+use std::collections::BTreeSet;
 
 /// The result of a heartbeat.
 pub struct ShareHeartbeat {
@@ -76,7 +71,7 @@ impl Groups {
         member: &CompactString,
     ) {
         if let Ok(Some(group)) = self.share(id)
-            && group.members.contains_key(member)
+            && group.membership.members.contains_key(member)
             && group.leave(turn, member).is_err()
         {
             turn.set_timer(Timer::ShareSession(id.clone(), member.clone()), RETRY_MS);
@@ -111,7 +106,7 @@ impl ShareGroup {
     /// Starts the sessions of all members, after the group was loaded.
     pub(in crate::group) fn resume(&self, turn: &mut Turn<'_>) {
         let settings = ShareSettings::of(&self.id, &turn.world.image, &turn.world.config);
-        for member in self.members.keys() {
+        for member in self.membership.members.keys() {
             turn.set_timer(self.session(member), settings.session_timeout_ms);
         }
     }
@@ -132,7 +127,7 @@ impl ShareGroup {
         );
         let before = self.admit(turn, request)?;
         // The member is alive, even if nothing can be written now.
-        if self.members.contains_key(id) {
+        if self.membership.members.contains_key(id) {
             turn.set_timer(self.session(id), settings.session_timeout_ms);
         }
         let mut member = updated(&before, client, request);
@@ -144,7 +139,7 @@ impl ShareGroup {
         records.append(&mut revision.records);
         let (epoch, target) = match &revision.target {
             Some((epoch, target)) => (*epoch, Some(target)),
-            None => (self.target_epoch, self.targets.get(id)),
+            None => (self.membership.target_epoch, self.membership.targets.get(id)),
         };
         if member.epoch != epoch {
             (member.previous_epoch, member.epoch) = (member.epoch, epoch);
@@ -180,18 +175,16 @@ impl ShareGroup {
 
     /// The member that sends this heartbeat, or a new one.
     fn admit(&self, turn: &Turn<'_>, request: &Request) -> Result<Member, ShareError> {
-        let (epoch, most) = (request.member_epoch, turn.int("group.share.max.size"));
+        let epoch = request.member_epoch;
+        let most = usize::try_from(turn.int("group.share.max.size")).unwrap_or(0);
+        self.membership.check_size("share", &request.member_id, most)?;
         let fenced = |text: CompactString| {
             let message = format_compact!(
                 "The share group member has {text}. The member must abandon all its partitions and rejoin."
             );
             Err(ShareError::new(ErrorCode::FencedMemberEpoch, message))
         };
-        match self.members.get(&request.member_id) {
-            None if self.members.len() >= usize::try_from(most).unwrap_or(0) => {
-                let message = format_compact!("The share group has reached its maximum capacity of {most} members.");
-                Err(ShareError::new(ErrorCode::GroupMaxSizeReached, message))
-            }
+        match self.membership.members.get(&request.member_id) {
             None if epoch == JOIN => Ok(Member {
                 previous_epoch: -1,
                 metadata: ShareGroupMemberMetadataValue {
@@ -215,34 +208,35 @@ impl ShareGroup {
     }
 
     fn unknown(&self, member: &str) -> ShareError {
-        let message = format_compact!("Member {member} is not a member of group {}.", self.id);
-        ShareError::new(ErrorCode::UnknownMemberId, message)
+        Refusal::unknown_member(&self.id, member).into()
     }
 
     /// Looks at all subscriptions and their topics: raises the group epoch if they have changed, computes the target
     /// assignment if it is due, and finds the partitions that need a state.
     fn revise(&mut self, turn: &Turn<'_>, id: &CompactString, member: &Member, settings: &ShareSettings) -> Revision {
         let image = &turn.world.image;
-        let mut members = subscriptions(&self.members);
+        let mut members = subscriptions(&self.membership.members);
         let subscribed = &member.metadata.subscribed_topic_names[..];
         let is_new_subscription = members.insert(id, subscribed) != Some(subscribed);
         let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
         let metadata_hash = self.hashes.group_hash(image, topics.iter().copied());
-        let (mut revision, mut epoch) = (Revision::default(), self.epoch);
-        let has_unassigned = self.target_epoch >= self.epoch && self.has_unassigned(&topics, image);
-        if is_new_subscription || has_unassigned || metadata_hash != self.metadata_hash {
+        let (mut revision, mut epoch) = (Revision::default(), self.membership.epoch);
+        let has_unassigned =
+            self.membership.target_epoch >= self.membership.epoch && self.has_unassigned(&topics, image);
+        if is_new_subscription || has_unassigned || metadata_hash != self.membership.metadata_hash {
             epoch = epoch.saturating_add(1);
             revision
                 .records
                 .push(self.epoch_record(Some(ShareGroupMetadataValue { epoch, metadata_hash })));
         }
-        // If the clock was set back, the assignment does not wait for it.
-        let waited = turn.now().saturating_sub(self.target_time);
-        if epoch > self.target_epoch && !(0..settings.assignment_interval_ms.into()).contains(&waited) {
+        if self
+            .membership
+            .is_assignment_due(epoch, turn.now(), settings.assignment_interval_ms)
+        {
             let mut targets = assign(&members, &self.partitions.initialized, image);
             let changed = targets
                 .iter()
-                .filter(|(id, target)| self.targets.get(*id) != Some(target));
+                .filter(|(id, target)| self.membership.targets.get(*id) != Some(target));
             revision
                 .records
                 .extend(changed.map(|(id, target)| self.target_record(id, Some(target))));
@@ -263,8 +257,9 @@ impl ShareGroup {
                 .push(self.partitions_record(Some(changed.value(image))));
         }
         revision.to_initialize = SharePartitions { epoch, partitions };
-        let is_settled =
-            revision.records.is_empty() && epoch <= self.target_epoch && self.partitions.initializing.is_empty();
+        let is_settled = revision.records.is_empty()
+            && epoch <= self.membership.target_epoch
+            && self.partitions.initializing.is_empty();
         self.settled_at = is_settled.then_some(image.offset);
         revision
     }
@@ -272,7 +267,7 @@ impl ShareGroup {
     /// Whether a subscribed partition has got its state since the target assignment was computed.
     fn has_unassigned(&self, topics: &BTreeSet<&CompactString>, image: &Image) -> bool {
         let mut assigned = PartitionSet::new();
-        for (topic_id, partitions) in self.targets.values().flatten() {
+        for (topic_id, partitions) in self.membership.targets.values().flatten() {
             assigned.entry(*topic_id).or_default().extend(partitions);
         }
         let mut topic_ids = topics.iter().filter_map(|name| image.topic_id(name));
@@ -296,11 +291,11 @@ impl ShareGroup {
     }
 
     fn leave(&mut self, turn: &mut Turn<'_>, id: &CompactString) -> Result<ShareHeartbeat, ShareError> {
-        let mut members = subscriptions(&self.members);
+        let mut members = subscriptions(&self.membership.members);
         members.remove(id).ok_or_else(|| self.unknown(id))?;
         let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
         let value = ShareGroupMetadataValue {
-            epoch: self.epoch.saturating_add(1),
+            epoch: self.membership.epoch.saturating_add(1),
             metadata_hash: self.hashes.group_hash(&turn.world.image, topics.into_iter()),
         };
         let records = vec![
@@ -322,7 +317,7 @@ impl ShareGroup {
     }
 }
 
-fn subscriptions(members: &BTreeMap<CompactString, Member>) -> Subscriptions<'_> {
+fn subscriptions(members: &SortedMap<CompactString, Member>) -> Subscriptions<'_> {
     let members = members.iter();
     members
         .map(|(id, member)| (id, &member.metadata.subscribed_topic_names[..]))

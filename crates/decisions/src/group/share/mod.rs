@@ -17,15 +17,15 @@ pub use heartbeat::ShareHeartbeat;
 pub use partitions::{PartitionsChange, SharePartitions};
 
 use crate::group::Groups;
-use crate::group::consumer::hash::TopicHashes;
 use crate::group::groups::Group;
+use crate::group::membership::{Membership, TopicHashes};
 use crate::group::share::partitions::StatePartitions;
 use crate::group::turn::Turn;
 use crate::metadata::Image;
 use crate::share::ShareError;
 use compact_str::{CompactString, format_compact};
 use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
+use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_schema::list_groups_response::ListedGroup;
 use ottla_schema::share_group_describe_response::{self as described, DescribedGroup};
 use ottla_schema::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
@@ -51,16 +51,7 @@ struct Member {
 /// A share group.
 pub struct ShareGroup {
     id: CompactString,
-    /// Grows with each change that needs a new assignment.
-    epoch: i32,
-    /// Hash of the subscribed topics at that epoch.
-    metadata_hash: i64,
-    members: BTreeMap<CompactString, Member>,
-    /// The group epoch for which the target assignment was computed.
-    target_epoch: i32,
-    /// When that was.
-    target_time: Timestamp,
-    targets: BTreeMap<CompactString, PartitionSet>,
+    membership: Membership<Member, PartitionSet>,
     partitions: StatePartitions,
     // The remaining fields are not stored.
     hashes: TopicHashes,
@@ -74,12 +65,7 @@ impl ShareGroup {
     fn new(id: CompactString) -> ShareGroup {
         ShareGroup {
             id,
-            epoch: 1,
-            metadata_hash: 0,
-            members: BTreeMap::new(),
-            target_epoch: 1,
-            target_time: 0,
-            targets: BTreeMap::new(),
+            membership: Membership::default(),
             partitions: StatePartitions::default(),
             hashes: TopicHashes::default(),
             settled_at: None,
@@ -88,7 +74,7 @@ impl ShareGroup {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty()
+        self.membership.members.is_empty()
     }
 
     fn state(&self) -> CompactString {
@@ -105,7 +91,7 @@ impl ShareGroup {
     }
 
     fn describe(&self, image: &Image) -> DescribedGroup {
-        let members = self.members.iter().map(|(id, member)| {
+        let members = self.membership.members.iter().map(|(id, member)| {
             let topics = member.assigned.iter().filter_map(|(topic_id, partitions)| {
                 Some(described::TopicPartitions {
                     topic_id: *topic_id,
@@ -129,8 +115,8 @@ impl ShareGroup {
         DescribedGroup {
             group_id: self.id.clone(),
             group_state: self.state(),
-            group_epoch: self.epoch,
-            assignment_epoch: self.target_epoch,
+            group_epoch: self.membership.epoch,
+            assignment_epoch: self.membership.target_epoch,
             assignor_name: assignor::NAME.into(),
             members: members.collect(),
             ..Default::default()

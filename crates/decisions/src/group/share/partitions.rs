@@ -4,7 +4,7 @@
 //! forgotten, even if the broker fails in between.
 
 use crate::group::Groups;
-use crate::group::records::Record;
+use crate::group::membership::write;
 use crate::group::share::{PartitionSet, ShareGroup, not_found};
 use crate::group::size::LONGEST_TEXT;
 use crate::group::turn::Turn;
@@ -153,8 +153,8 @@ impl ShareGroup {
                 changed.begin_initializing(&reset);
                 // A new state epoch fences leaders that still have the state from before.
                 let value = ShareGroupMetadataValue {
-                    epoch: self.epoch.saturating_add(1),
-                    metadata_hash: self.metadata_hash,
+                    epoch: self.membership.epoch.saturating_add(1),
+                    metadata_hash: self.membership.metadata_hash,
                 };
                 records.extend(self.has_states().then(|| self.epoch_record(Some(value))));
                 // Otherwise a member that joins now would have the partitions initialized without their offsets.
@@ -165,7 +165,7 @@ impl ShareGroup {
             PartitionsChange::BeginDelete(only) => partitions = changed.begin_deleting(only.as_ref(), image),
             PartitionsChange::Deleted(topics) => changed.deleting.retain(|topic_id| !topics.contains(topic_id)),
         }
-        let epoch = self.epoch.saturating_add(i32::from(!records.is_empty()));
+        let epoch = self.membership.epoch.saturating_add(i32::from(!records.is_empty()));
         records.extend((changed != self.partitions).then(|| self.partitions_record(Some(changed.value(image)))));
         write(turn, records)?;
         Ok(SharePartitions { epoch, partitions })
@@ -195,13 +195,4 @@ impl Groups {
 /// The time at which an initialization that begins now counts as failed.
 pub(super) fn initialization_deadline(turn: &Turn<'_>) -> Uptime {
     turn.world.uptime + turn.int("group.share.initialize.retry.interval.ms").into()
-}
-
-/// Adds all records to the decision, or none.
-pub(super) fn write(turn: &mut Turn<'_>, records: Vec<Record>) -> Result<(), ErrorCode> {
-    // A failed append would make the coordinator load again.
-    if !records.is_empty() && !turn.world.is_writable {
-        return Err(ErrorCode::CoordinatorNotAvailable);
-    }
-    turn.record_all(records)
 }

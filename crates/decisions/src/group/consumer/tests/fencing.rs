@@ -1,8 +1,8 @@
 //! Member epochs, timeouts, and the right to commit offsets.
 
-use crate::group::consumer::commit::Committer;
 use crate::group::consumer::member::{CurrentAssignment, PartitionEpochs};
 use crate::group::consumer::testing::{House, beat, given, join, owning};
+use crate::group::membership::Committer;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 

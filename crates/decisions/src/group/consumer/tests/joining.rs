@@ -1,7 +1,8 @@
 //! Members join, share partitions, and hand them over to each other.
 
 use crate::group::consumer::testing::{House, START, beat, given, join, owning};
-use crate::group::consumer::{ConsumerGroup, GroupState, Timer};
+use crate::group::consumer::{ConsumerGroup, Timer};
+use crate::group::membership::GroupState;
 use crate::group::records::Record;
 use ottla_base::clock::Uptime;
 use ottla_base::types::ErrorCode;

@@ -3,8 +3,8 @@
 //! The model knows nothing of epochs or targets. It knows only which client reads which partition, and that no two
 //! clients may read the same one.
 
-use crate::group::consumer::GroupState;
 use crate::group::consumer::testing::{House, beat};
+use crate::group::membership::GroupState;
 use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::Uuid;
 use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};

@@ -1,7 +1,7 @@
 //! Measures a group of 10,000 members: `cargo test --release -- --ignored --nocapture a_group_with_10000_members`.
 
-use crate::group::consumer::GroupState;
 use crate::group::consumer::testing::{House, beat, join, owning};
+use crate::group::membership::GroupState;
 use ottla_base::system::Instant;
 
 /// Measures joins, heartbeats without news, and a member that leaves.

@@ -1,9 +1,9 @@
 //! Static members that return with another member id and get their partitions back, and members of the classic
 //! protocol.
 
-use crate::group::consumer::commit::Committer;
 use crate::group::consumer::member::MemberInfo;
 use crate::group::consumer::testing::{House, beat, given, join};
+use crate::group::membership::Committer;
 use crate::group::records::Record;
 use bytes::Bytes;
 use ottla_base::types::ErrorCode;

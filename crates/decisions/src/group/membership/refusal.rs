@@ -1,0 +1,37 @@
+//! Errors that members of all group types can get.
+
+use crate::share::ShareError;
+use ottla_base::types::ErrorCode;
+
+/// An error response to a member. The message is sent to the client and follows Kafka's wording.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub error: ErrorCode,
+    pub message: String,
+}
+
+impl Refusal {
+    pub fn new(error: ErrorCode, message: impl Into<String>) -> Refusal {
+        Refusal {
+            error,
+            message: message.into(),
+        }
+    }
+
+    pub fn unknown_member(group: &str, member: &str) -> Refusal {
+        let message = format!("Member {member} is not a member of group {group}.");
+        Refusal::new(ErrorCode::UnknownMemberId, message)
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(error: ErrorCode) -> Refusal {
+        Refusal::new(error, error.text())
+    }
+}
+
+impl From<Refusal> for ShareError {
+    fn from(refusal: Refusal) -> ShareError {
+        ShareError::new(refusal.error, refusal.message)
+    }
+}
