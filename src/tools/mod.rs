@@ -11,6 +11,7 @@
 //! - `thrown.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
+//! - `group_offsets/` resets and deletes the offsets of groups.
 //! - `internal.rs` and `declared.rs` decode the records of internal topics.
 //!
 //! Calls like `client.ask("createTopics", …)` pass the name that Kafka's admin client has for the call. It only appears
@@ -35,6 +36,7 @@ pub mod ended;
 pub mod feature_levels;
 mod features;
 mod get_offsets;
+mod group_offsets;
 mod groups;
 mod internal;
 mod java_order;

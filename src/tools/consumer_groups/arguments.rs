@@ -2,6 +2,7 @@
 
 use crate::tools::complain;
 use crate::tools::ended::Ended;
+use crate::tools::group_offsets::reset::check_scenarios;
 use crate::tools::options::Options;
 
 const ACTIONS: [&str; 6] = [
@@ -14,17 +15,6 @@ const ACTIONS: [&str; 6] = [
 ];
 /// Options that choose what `--describe` prints.
 const REPORTS: [&str; 3] = ["members", "offsets", "state"];
-/// Options that tell where to reset offsets to.
-const SCENARIOS: [&str; 8] = [
-    "to-offset",
-    "to-datetime",
-    "by-duration",
-    "to-earliest",
-    "to-latest",
-    "to-current",
-    "shift-by",
-    "from-file",
-];
 /// The options that select groups, as error messages list them.
 const SCOPE: &str = "[group], [all-groups]";
 /// Warning for `--reset-offsets` with neither `--dry-run` nor `--execute`. The tool then does a dry run.
@@ -110,8 +100,7 @@ fn check_describe(options: &Options, scoped: bool) -> Result<(), Ended> {
     }
 }
 
-/// Checks that `--reset-offsets` has groups and at most one scenario. A missing scenario is noticed only later; see
-/// `no_scenario`.
+/// Checks that `--reset-offsets` has groups and at most one scenario.
 fn check_reset(options: &Options, scoped: bool) -> Result<(), Ended> {
     match (options.has("dry-run"), options.has("execute")) {
         (true, true) => {
@@ -125,17 +114,5 @@ fn check_reset(options: &Options, scoped: bool) -> Result<(), Ended> {
             "Option [reset-offsets] takes one of these options: {SCOPE}"
         )));
     }
-    for scenario in SCENARIOS {
-        let others: Vec<&str> = SCENARIOS.into_iter().filter(|other| *other != scenario).collect();
-        options.exclude(scenario, &others)?;
-    }
-    Ok(())
-}
-
-/// Returns the error for `--reset-offsets` without a scenario.
-pub fn no_scenario(options: &Options) -> Ended {
-    let scenarios = SCENARIOS.map(|scenario| format!("[{scenario}]")).join(", ");
-    options.usage(format_args!(
-        "Option '[reset-offsets]' requires one of the following scenarios: [{scenarios}]"
-    ))
+    check_scenarios(options)
 }

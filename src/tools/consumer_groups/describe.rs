@@ -1,8 +1,9 @@
 //! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups.
 
 use crate::tools::consumer_groups::members::{DescribeGroupError, Group, Member};
-use crate::tools::consumer_groups::{error, failed, json, meant, members, thrown, wrapped};
+use crate::tools::consumer_groups::{failed, json, meant, members, thrown, wrapped};
 use crate::tools::ended::Ended;
+use crate::tools::group_offsets::error;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, output, say};

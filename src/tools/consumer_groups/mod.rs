@@ -9,9 +9,9 @@ mod describe;
 mod json;
 mod members;
 mod reset;
-mod time;
 
 use crate::tools::ended::Ended;
+use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::groups::type_of;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
@@ -81,16 +81,15 @@ async fn act(options: &Options, format: Output) -> Result<(), Ended> {
     }
 }
 
-/// Formats an error. The tool still exits with code 0, like Kafka's.
-fn error(text: impl std::fmt::Display) -> String {
-    format!("\nError: {text}")
-}
-
 /// Ends the tool with an error on standard output, and with the exit code 0.
 fn failed(reason: impl std::fmt::Display) -> Ended {
     Ended::told(error(format_args!(
         "Executing consumer group command failed due to {reason}"
     )))
+}
+
+fn ended(error: OffsetsError) -> Ended {
+    error.into_ended(failed)
 }
 
 /// For failures that Kafka's tool prints directly.

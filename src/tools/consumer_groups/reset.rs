@@ -4,33 +4,19 @@
 //! `--execute`; otherwise they are just printed. Groups with active members are refused.
 
 use crate::tools::consumer_groups::members::DescribeGroupError;
-use crate::tools::consumer_groups::{arguments, error, failed, json, meant, members, time, wrapped};
+use crate::tools::consumer_groups::{ended, failed, json, meant, members, wrapped};
 use crate::tools::ended::Ended;
+use crate::tools::group_offsets::error;
+use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, target};
 use crate::tools::options::Options;
 use crate::tools::output::Output;
-use crate::tools::{complain, java_order, output, progress, say, text_of};
+use crate::tools::{java_order, output, progress, say};
 use ottla_base::error_code::ErrorCode;
-use ottla_base::system;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
+use ottla_remote::client::partitions::TopicPartition;
 use ottla_remote::client::{Client, offsets};
-use std::collections::BTreeMap;
-
-/// An offset for each partition.
-type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// The values of `--shift-by` and `--to-offset`. They are parsed before the first request.
-#[derive(Clone, Copy)]
-struct NumberOptions {
-    shift_by: Option<i64>,
-    to_offset: Option<i64>,
-}
 
 pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
-    let numbers = NumberOptions {
-        shift_by: number(options, "shift-by")?,
-        to_offset: number(options, "to-offset")?,
-    };
+    let numbers = NumberOptions::read(options).map_err(ended)?;
     let mut reset: Vec<(String, Vec<(TopicPartition, i64)>)> = Vec::new();
     let mut groups = meant(client, options).await?;
     groups.sort_unstable();
@@ -46,8 +32,8 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
             None | Some("Empty" | "Dead") => {
                 let partitions = scope(client, options, &id).await?;
                 step("looking up", partitions.len());
-                check(client, &partitions).await?;
-                let offsets = target(client, options, &id, partitions, numbers).await?;
+                check(client, &partitions).await.map_err(ended)?;
+                let offsets = target(client, options, &id, partitions, numbers).await.map_err(ended)?;
                 if options.has("execute") {
                     step("committing", offsets.len());
                     offsets::commit(client, &id, &offsets).await.map_err(failed)?;
@@ -86,18 +72,6 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     }
 }
 
-/// Prints a warning. Kafka's tool uses standard output for it, where it would break the JSON.
-fn warn(options: &Options, text: impl std::fmt::Display) {
-    match Output::read(options, &[]) {
-        Ok(Output::Json) => complain(text),
-        _ => say(text),
-    }
-}
-
-fn number(options: &Options, name: &str) -> Result<Option<i64>, Ended> {
-    options.parsed(name).map_err(|ended| failed(ended.into_text()))
-}
-
 /// Returns the state of a group, or `None` if the group does not exist yet.
 async fn state(client: &mut Client, id: &str) -> Result<Option<String>, Ended> {
     match members::describe(client, id).await {
@@ -125,239 +99,9 @@ async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<T
             Err(options.usage("One of the reset scopes should be defined: --all-topics, --topic."))
         };
     }
-    let (named, whole): (Vec<&str>, Vec<&str>) = options
-        .texts("topic")
-        .into_iter()
-        .partition(|topic| topic.contains(':'));
-    let mut partitions = Vec::new();
-    for topic in named {
-        partitions.extend(named_partitions(options, topic)?);
-    }
-    let leaders = client.leaders(&whole.into_iter().collect()).await.map_err(failed)?;
-    partitions.extend(leaders.into_keys());
-    Ok(partitions)
-}
-
-/// Reads partitions like `topic:0,1`.
-pub fn named_partitions(options: &Options, text: &str) -> Result<Vec<TopicPartition>, Ended> {
-    let parts: Vec<&str> = text.trim_end_matches(':').split(':').collect();
-    let [topic, indexes] = parts[..] else {
-        return Err(options.usage(format_args!(
-            "Invalid topic arg '{text}', expected topic name and partitions"
-        )));
-    };
-    let indexes = indexes.trim_end_matches(',').split(',');
-    let partitions = indexes.map(|index| match index.parse() {
-        Ok(index) => Ok(TopicPartition::new(topic, index)),
-        Err(_) => Err(options.usage(format_args!(
-            "Invalid partition '{index}' specified in topic arg '{text}''"
-        ))),
-    });
-    partitions.collect()
-}
-
-/// Checks that all partitions exist and have leaders.
-async fn check(client: &mut Client, partitions: &[TopicPartition]) -> Result<(), Ended> {
-    let topics = partitions.iter().map(|partition| partition.topic.as_str()).collect();
-    let leaders: Leaders = client.leaders(&topics).await.map_err(wrapped)?;
-    let names = |wrong: &dyn Fn(&TopicPartition) -> bool| {
-        let wrong = partitions.iter().filter(|partition| wrong(partition));
-        wrong.map(TopicPartition::to_string).collect::<Vec<_>>().join(",")
-    };
-    let unknown = names(&|partition| !leaders.contains_key(partition));
-    if !unknown.is_empty() {
-        return Err(failed(format_args!("The partitions \"{unknown}\" do not exist")));
-    }
-    let leaderless = names(&|partition| leaders.get(partition) == Some(&None));
-    if leaderless.is_empty() {
-        Ok(())
-    } else {
-        Err(failed(format_args!("The partitions \"{leaderless}\" have no leader")))
-    }
-}
-
-/// Computes the new offsets for the scenario that the options name, such as `--to-earliest` or `--shift-by`.
-async fn target(
-    client: &mut Client,
-    options: &Options,
-    id: &str,
-    partitions: Vec<TopicPartition>,
-    numbers: NumberOptions,
-) -> Result<Offsets, Ended> {
-    let all = |offset: i64| -> Offsets { partitions.iter().map(|partition| (partition.clone(), offset)).collect() };
-    if let Some(offset) = numbers.to_offset {
-        return within_logs(client, all(offset)).await;
-    }
-    if options.has("to-earliest") {
-        return found(client, &all(EARLIEST)).await;
-    }
-    if options.has("to-latest") {
-        return found(client, &all(LATEST)).await;
-    }
-    if let Some(shift) = numbers.shift_by {
-        let committed = offsets::committed(client, id).await.map_err(wrapped)?;
-        let shifted = partitions.into_iter().map(|partition| match committed.get(&partition) {
-            Some(committed) => Ok((partition, committed.offset.saturating_add(shift))),
-            None => Err(options.usage(format_args!(
-                "Cannot shift offset for partition {partition} since there is no current committed offset"
-            ))),
-        });
-        return within_logs(client, shifted.collect::<Result<_, _>>()?).await;
-    }
-    if let Some(date) = options.text("to-datetime")? {
-        let date = time::date(date).map_err(|reason| failed(format_args!("java.text.ParseException: {reason}")))?;
-        return at_time(client, options, &all(date)).await;
-    }
-    if let Some(duration) = options.text("by-duration")? {
-        let duration =
-            ottla_base::calendar::duration(duration).ok_or_else(|| failed("Text cannot be parsed to a Duration"))?;
-        return at_time(client, options, &all(system::date().saturating_sub(duration))).await;
-    }
-    if let Some(file) = options.text("from-file")? {
-        return from_file(client, options, id, file).await;
-    }
-    if options.has("to-current") {
-        return to_current(client, id, partitions).await;
-    }
-    Err(arguments::no_scenario(options))
-}
-
-/// Looks offsets up with ListOffsets. The values in `wanted` are timestamps, `EARLIEST` or `LATEST`. Fails if any
-/// partition does.
-async fn found(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Ended> {
-    let found = client.offsets(wanted).await.map_err(wrapped)?;
-    let offsets = found.into_iter().map(|(partition, offset)| Ok((partition, offset?)));
-    offsets.collect::<Result<Offsets, Failure>>().map_err(wrapped)
-}
-
-/// Replaces offsets outside of the log by its start or end. Prints a warning for each of them.
-async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, Ended> {
-    let everywhere = |offset: i64| -> Offsets { wanted.keys().map(|partition| (partition.clone(), offset)).collect() };
-    let starts = found(client, &everywhere(EARLIEST)).await?;
-    let ends = found(client, &everywhere(LATEST)).await?;
-    let within = wanted.into_iter().map(|(partition, offset)| {
-        let start = starts.get(&partition).copied().unwrap_or(offset);
-        let end = ends.get(&partition).copied().unwrap_or(offset);
-        let (limit, relation) = if offset > end {
-            (end, "higher than latest")
-        } else if offset < start {
-            (start, "lower than earliest")
-        } else {
-            return (partition, offset);
-        };
-        complain(format_args!(
-            "New offset ({offset}) is {relation} offset for topic partition {partition}. Value will be set to {limit}"
-        ));
-        (partition, limit)
-    });
-    Ok(within.collect())
-}
-
-/// Finds the first offset since a time, or the end of the log if there is none.
-async fn at_time(client: &mut Client, options: &Options, wanted: &Offsets) -> Result<Offsets, Ended> {
-    let mut offsets = found(client, wanted).await?;
-    // ListOffsets returns -1 if no record is that new.
-    let mut later: Vec<TopicPartition> = offsets
-        .iter()
-        .filter(|(_, offset)| **offset == -1)
-        .map(|(partition, _)| partition.clone())
-        .collect();
-    java_order::sort_partitions(&mut later, |partition| partition);
-    for TopicPartition { topic, index } in &later {
-        warn(
-            options,
-            format_args!("\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."),
-        );
-    }
-    let later = later.into_iter().map(|partition| (partition, LATEST)).collect();
-    offsets.extend(found(client, &later).await?);
-    Ok(offsets)
-}
-
-/// `--to-current`: keeps the committed offsets. Partitions without one get the end of their log.
-async fn to_current(client: &mut Client, id: &str, partitions: Vec<TopicPartition>) -> Result<Offsets, Ended> {
-    let committed = offsets::committed(client, id).await.map_err(wrapped)?;
-    let (kept, new): (Vec<_>, Vec<_>) = partitions
-        .into_iter()
-        .partition(|partition| committed.contains_key(partition));
-    let mut offsets = found(client, &new.into_iter().map(|partition| (partition, LATEST)).collect()).await?;
-    let kept = kept.into_iter().filter_map(|partition| {
-        let offset = committed.get(&partition)?.offset;
-        Some((partition, offset))
-    });
-    offsets.extend(kept);
-    Ok(offsets)
-}
-
-/// `--from-file`: reads the group's offsets from a CSV file as `--export` writes it. Lines without a group apply only
-/// if exactly one `--group` is given.
-async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str) -> Result<Offsets, Ended> {
-    let text = text_of(file).map_err(|ended| failed(format_args!("java.io.IOException: {}", ended.into_text())))?;
-    let alone = options.texts("group").len() == 1;
-    let mut planned: Option<Offsets> = None;
-    for line in text.lines() {
-        let row = Row::parse(line).ok_or_else(|| failed(format_args!("Cannot read '{line}' of {file}")))?;
-        if row.group.map_or(alone, |group| group == id) {
-            let partition = TopicPartition::new(row.topic, row.partition);
-            planned.get_or_insert_default().insert(partition, row.offset);
-        }
-    }
-    match planned {
-        Some(planned) => within_logs(client, planned).await,
-        None => {
-            warn(options, error(format_args!("No reset plan for group {id} found")));
-            Ok(Offsets::new())
-        }
-    }
-}
-
-/// A line of an exported plan: topic, partition and offset, with the group first if the plan has several.
-struct Row<'a> {
-    group: Option<&'a str>,
-    topic: &'a str,
-    partition: i32,
-    offset: i64,
-}
-
-impl Row<'_> {
-    fn parse(line: &str) -> Option<Row<'_>> {
-        let mut fields: Vec<&str> = line.split(',').map(|field| field.trim().trim_matches('"')).collect();
-        let group = (fields.len() == 4).then(|| fields.remove(0));
-        // Missing numbers at the end count as 0.
-        let number = |index: usize| fields.get(index).map_or(Some(0), |field| field.parse::<i64>().ok());
-        Some(Row {
-            group,
-            topic: fields.first()?,
-            partition: number(1)?.try_into().ok()?,
-            offset: number(2).filter(|_| fields.len() <= 3)?,
-        })
-    }
-}
-
-/// Formats the new offsets as CSV for `--from-file`. With `alone`, there is only one group, and its column is left out.
-fn exported(reset: &[(String, Vec<(TopicPartition, i64)>)], alone: bool) -> String {
-    let mut text = String::new();
-    for (id, offsets) in reset {
-        for (TopicPartition { topic, index }, offset) in offsets {
-            let group = if alone {
-                String::new()
-            } else {
-                format!("{},", quoted(id))
-            };
-            text += &format!("{group}{},{index},{offset}\n", quoted(topic));
-        }
-    }
-    text
-}
-
-/// Puts a field in quotes if it has special characters.
-fn quoted(field: &str) -> String {
-    let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
-    if field.chars().all(plain) {
-        field.to_owned()
-    } else {
-        format!("\"{}\"", field.replace('"', "\"\""))
-    }
+    partitions_of(client, options, options.texts("topic"))
+        .await
+        .map_err(ended)
 }
 
 fn show(reset: &[(String, Vec<(TopicPartition, i64)>)]) {

@@ -1,0 +1,48 @@
+//! Resets and deletes the committed offsets of a group, for `kafka-consumer-groups` and `kafka-streams-groups`.
+
+pub mod delete;
+pub mod reset;
+mod time;
+
+use crate::tools::ended::Ended;
+use crate::tools::thrown;
+use ottla_remote::client::failure::Failure;
+use std::fmt::Display;
+
+/// Why a step has failed.
+pub enum OffsetsError {
+    /// The command line is wrong.
+    Usage(Ended),
+    /// Anything else. Each tool reports the reason in its own words, and with its own exit code.
+    Failed(String),
+}
+
+impl OffsetsError {
+    /// `failed` is how the tool reports a reason.
+    pub fn into_ended(self, failed: fn(String) -> Ended) -> Ended {
+        match self {
+            OffsetsError::Usage(ended) => ended,
+            OffsetsError::Failed(reason) => failed(reason),
+        }
+    }
+}
+
+impl From<Ended> for OffsetsError {
+    fn from(ended: Ended) -> OffsetsError {
+        OffsetsError::Usage(ended)
+    }
+}
+
+/// Formats an error that does not end the tool.
+pub fn error(text: impl Display) -> String {
+    format!("\nError: {text}")
+}
+
+fn failed(reason: impl Display) -> OffsetsError {
+    OffsetsError::Failed(reason.to_string())
+}
+
+/// For failures that Kafka's tools print as the cause of an `ExecutionException`.
+fn wrapped(failure: Failure) -> OffsetsError {
+    failed(thrown::wrapped(&failure))
+}
