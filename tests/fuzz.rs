@@ -88,7 +88,8 @@ fn fuzzed_protocol_messages_cause_no_panic() {
     let mut seeds = Vec::new();
     for (index, row) in targets::messages::MESSAGES.iter().enumerate() {
         for version in row.versions.clone() {
-            let chosen = [index as u8, (version - row.versions.start()) as u8];
+            let [high, low] = (index as u16).to_be_bytes();
+            let chosen = [high, low, (version - row.versions.start()) as u8];
             seeds.push([&chosen[..], &(row.sample)(version)].concat());
         }
     }

@@ -243,6 +243,22 @@ messages! {
     share_update_value ShareUpdateValue;
     snapshot_footer_record SnapshotFooterRecord;
     snapshot_header_record SnapshotHeaderRecord;
+    streams_group_current_member_assignment_key StreamsGroupCurrentMemberAssignmentKey;
+    streams_group_current_member_assignment_value StreamsGroupCurrentMemberAssignmentValue;
+    streams_group_describe_request StreamsGroupDescribeRequest;
+    streams_group_describe_response StreamsGroupDescribeResponse;
+    streams_group_heartbeat_request StreamsGroupHeartbeatRequest;
+    streams_group_heartbeat_response StreamsGroupHeartbeatResponse;
+    streams_group_member_metadata_key StreamsGroupMemberMetadataKey;
+    streams_group_member_metadata_value StreamsGroupMemberMetadataValue;
+    streams_group_metadata_key StreamsGroupMetadataKey;
+    streams_group_metadata_value StreamsGroupMetadataValue;
+    streams_group_target_assignment_member_key StreamsGroupTargetAssignmentMemberKey;
+    streams_group_target_assignment_member_value StreamsGroupTargetAssignmentMemberValue;
+    streams_group_target_assignment_metadata_key StreamsGroupTargetAssignmentMetadataKey;
+    streams_group_target_assignment_metadata_value StreamsGroupTargetAssignmentMetadataValue;
+    streams_group_topology_key StreamsGroupTopologyKey;
+    streams_group_topology_value StreamsGroupTopologyValue;
     sync_group_request SyncGroupRequest;
     sync_group_response SyncGroupResponse;
     topic_record TopicRecord;
@@ -280,12 +296,12 @@ const fn row<M: Message>() -> Row {
     }
 }
 
-/// The first byte chooses the message, the second its version.
+/// The first two bytes choose the message, the third its version.
 pub fn fuzz(data: &[u8]) {
-    let Some(([which, version], body)) = data.split_first_chunk::<2>() else {
+    let Some(([high, low, version], body)) = data.split_first_chunk::<3>() else {
         return;
     };
-    let row = &MESSAGES[usize::from(*which) % MESSAGES.len()];
+    let row = &MESSAGES[usize::from(u16::from_be_bytes([*high, *low])) % MESSAGES.len()];
     let (first, last) = (*row.versions.start(), *row.versions.end());
     (row.run)(body, first + i16::from(*version) % (last - first + 1));
 }

@@ -33,19 +33,17 @@ pub enum Internal {
 
 /// Decodes a record. An error is the message to print.
 pub fn read(topic: Topic, key: &[u8], value: Option<&[u8]>) -> Result<Internal, String> {
-    let declarations: &[&'static str] = match topic {
-        Topic::Offsets => &[declarations::OFFSETS, include_str!("records/groups.txt")],
-        Topic::Transactions => &[declarations::TRANSACTIONS],
-        Topic::ShareState => &[declarations::SHARE_STATE],
+    let declarations = match topic {
+        Topic::Offsets => declarations::OFFSETS,
+        Topic::Transactions => declarations::TRANSACTIONS,
+        Topic::ShareState => declarations::SHARE_STATE,
     };
     let (kind, key) = versioned(key).ok_or("Could not read version from key's buffer.")?;
     let find = |what: &str| {
         // Values of `__transaction_state` are declared without a type, because there is only one.
         let is_wanted =
             |name: &str, known: Option<i16>| name.ends_with(what) && known.is_none_or(|known| known == kind);
-        declarations
-            .iter()
-            .find_map(|text| MessageDeclaration::find(text, is_wanted))
+        MessageDeclaration::find(declarations, is_wanted)
     };
     let Some(declared) = find("Key") else {
         return Ok(Internal::Unknown(kind));

@@ -74,6 +74,11 @@ impl Features {
                 highest: 1,
             },
             Feature {
+                name: names::STREAMS_VERSION,
+                lowest: 0,
+                highest: 1,
+            },
+            Feature {
                 name: names::TRANSACTION_VERSION,
                 lowest: 0,
                 highest: 2,
@@ -138,10 +143,10 @@ mod tests {
         let features = Features::new(&BrokerConfig::from_properties(&Default::default()).expect("defaults"));
         for (finalized, named) in [
             (vec![("metadata.version", 30), ("kraft.version", 1)], None),
-            (vec![("share.version", 1), ("streams.version", 0)], None),
+            (vec![("share.version", 1), ("streams.version", 1)], None),
             (
-                vec![("streams.version", 1), ("metadata.version", 30), ("share.version", 2)],
-                Some("share.version=2, streams.version=1"),
+                vec![("streams.version", 2), ("metadata.version", 30), ("share.version", 2)],
+                Some("share.version=2, streams.version=2"),
             ),
         ] {
             let command = features.how_to_join(finalized.iter().copied(), "c:9093");

@@ -260,7 +260,9 @@ impl Groups {
         members: &[MemberIdentity],
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
         match self.groups.get_mut(id) {
-            Some(Group::Share(_)) | None => Ok(vec![Err(ErrorCode::UnknownMemberId); members.len()]),
+            Some(Group::Share(_) | Group::Streams(_)) | None => {
+                Ok(vec![Err(ErrorCode::UnknownMemberId); members.len()])
+            }
             Some(Group::Classic(group)) => Ok(group.leave(turn, members)),
             Some(Group::Consumer(group)) => {
                 let (results, changes) = group.remove(turn.world, members);
@@ -273,7 +275,7 @@ impl Groups {
     fn consumer_mut(&mut self, id: &str) -> Option<&mut ConsumerGroup> {
         match self.groups.get_mut(id) {
             Some(Group::Consumer(group)) => Some(group),
-            Some(Group::Classic(_) | Group::Share(_)) | None => None,
+            Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) | None => None,
         }
     }
 
@@ -323,7 +325,7 @@ impl Groups {
         let (error, text) = match self.groups.get_mut(&id) {
             Some(Group::Consumer(group)) => return group.describe(turn.world),
             _ if id.is_empty() => (ErrorCode::InvalidGroupId, None),
-            Some(Group::Classic(_) | Group::Share(_)) => {
+            Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => {
                 let text = format_compact!("Group {id} is not a consumer group.");
                 (ErrorCode::GroupIdNotFound, Some(text))
             }

@@ -2,6 +2,7 @@
 
 use crate::group::classic::ClassicGroupState;
 use crate::group::groups::Group;
+use crate::group::streams::NOT_READY;
 use crate::group::turn::Turn;
 use crate::group::{Client, Filter, Groups, hash};
 use compact_str::{CompactString, format_compact};
@@ -21,7 +22,9 @@ impl Groups {
     pub(in crate::group) fn describe(&self, client: &Client, id: CompactString) -> DescribedGroup {
         let group = match self.groups.get(&id) {
             Some(Group::Classic(group)) => group,
-            Some(Group::Consumer(_) | Group::Share(_)) => return dead(client, id, "is not a classic group."),
+            Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => {
+                return dead(client, id, "is not a classic group.");
+            }
             None => return dead(client, id, "not found."),
         };
         let protocol = group.protocol().filter(|_| group.state() == ClassicGroupState::Stable);
@@ -49,8 +52,12 @@ impl Groups {
                 },
                 Group::Consumer(group) => group.list(),
                 Group::Share(group) => group.list(),
+                Group::Streams(group) => group.list(),
             };
-            (fits(states, &row.group_state) && fits(types, &row.group_type)).then_some(row)
+            // Kafka's coordinator spells this state differently in filters.
+            let has_state =
+                fits(states, &row.group_state) || row.group_state == NOT_READY && states.contains("not_ready");
+            (has_state && fits(types, &row.group_type)).then_some(row)
         });
         let mut listed: Vec<_> = listed.collect();
         listed.sort_by_key(|row| hash::place_in_table(&row.group_id));

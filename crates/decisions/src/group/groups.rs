@@ -10,6 +10,7 @@ use crate::group::offsets::{Deletion, Offsets};
 use crate::group::records::Record;
 use crate::group::share::ShareGroup;
 use crate::group::size::LONGEST_TEXT;
+use crate::group::streams::{StreamsGroup, StreamsTimer};
 use crate::group::turn::Turn;
 use crate::group::{Client, Command, Reply, consumer};
 use crate::metadata::CoordinatorInputs;
@@ -32,6 +33,8 @@ pub enum Group {
     Consumer(Box<ConsumerGroup>),
     /// A share group of KIP-932. It has no offsets here.
     Share(Box<ShareGroup>),
+    /// A streams group of KIP-1071.
+    Streams(Box<StreamsGroup>),
 }
 
 impl Group {
@@ -41,6 +44,7 @@ impl Group {
             Group::Classic(group) => group.is_empty(),
             Group::Consumer(group) => group.is_empty(),
             Group::Share(group) => group.is_empty(),
+            Group::Streams(group) => group.is_empty(),
         }
     }
 }
@@ -58,6 +62,8 @@ pub enum Timer {
     Consumer(CompactString, consumer::Timer),
     /// Session timeout of a member of a share group.
     ShareSession(CompactString, CompactString),
+    /// A timer of a streams group.
+    Streams(CompactString, StreamsTimer),
     /// Looks for expired offsets, starting with this group.
     Expiry(CompactString),
     /// Continues to remove offsets of deleted topics, starting with this group.
@@ -83,14 +89,14 @@ impl Groups {
     pub(in crate::group) fn classic(&self, id: &str) -> Option<&ClassicGroup> {
         match self.groups.get(id) {
             Some(Group::Classic(group)) => Some(group),
-            Some(Group::Consumer(_) | Group::Share(_)) | None => None,
+            Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) | None => None,
         }
     }
 
     pub(in crate::group) fn classic_mut(&mut self, id: &str) -> Option<&mut ClassicGroup> {
         match self.groups.get_mut(id) {
             Some(Group::Classic(group)) => Some(group),
-            Some(Group::Consumer(_) | Group::Share(_)) | None => None,
+            Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) | None => None,
         }
     }
 
@@ -109,20 +115,26 @@ impl Groups {
         if !sessions.contains(&session) {
             return turn.reply(ticket, refuse(ErrorCode::InvalidSessionTimeout));
         }
-        if let Some(Group::Share(_)) = self.groups.get(&request.group_id) {
+        let is_of_other_type = match self.groups.get(&request.group_id) {
+            Some(Group::Share(_)) => true,
+            Some(Group::Streams(group)) => !group.is_empty(),
+            Some(Group::Classic(_) | Group::Consumer(_)) | None => false,
+        };
+        if is_of_other_type {
             return turn.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
         }
         if let Some(response) = self.join_consumer_group(turn, client, &request, fresh) {
             return turn.reply(ticket, Reply::Join(response));
         }
-        // An empty group of the consumer protocol is replaced by a classic one.
-        if let Some(Group::Consumer(group)) = self.groups.get(&request.group_id)
+        // An empty consumer group or streams group is replaced by a classic one.
+        if let Some(group @ (Group::Consumer(_) | Group::Streams(_))) = self.groups.get(&request.group_id)
             && group.is_empty()
             && request.member_id.is_empty()
         {
             if let Err(error) = turn.record_all(group.tombstones()) {
                 return turn.reply(ticket, refuse(error));
             }
+            group.stop_timers(turn);
             self.groups.remove(&request.group_id);
         }
         if self.classic(&request.group_id).is_none() {
@@ -178,7 +190,7 @@ impl Groups {
         match self.groups.get_mut(&request.group_id) {
             Some(Group::Classic(group)) => group.heartbeat(turn, request),
             Some(Group::Consumer(_)) => self.heartbeat_of_consumer_group(turn, request),
-            Some(Group::Share(_)) | None => Err(ErrorCode::UnknownMemberId),
+            Some(Group::Share(_) | Group::Streams(_)) | None => Err(ErrorCode::UnknownMemberId),
         }
     }
 
@@ -254,6 +266,14 @@ impl Machine for Groups {
             Command::SharePartitions(group, change) => Some(Reply::SharePartitions(
                 self.change_share_partitions(turn, &group, change),
             )),
+            Command::StreamsHeartbeat(client, request) => {
+                Some(Reply::StreamsHeartbeat(self.streams_heartbeat(turn, &client, &request)))
+            }
+            Command::DescribeStreams(group) => Some(Reply::DescribeStreams(self.describe_streams(&group))),
+            Command::StreamsAssigned(group, targets) => {
+                self.streams_assigned(turn, &group, targets);
+                None
+            }
             Command::Matched(group, matching) => {
                 self.matched(turn, group, matching);
                 None
@@ -283,6 +303,7 @@ impl Machine for Groups {
             Command::Sync(_, request) => !request.assignments.is_empty(),
             // A member joins or leaves.
             Command::ConsumerHeartbeat(_, request, _) => request.member_epoch <= 0,
+            Command::StreamsHeartbeat(_, request) => request.means_to_write(),
             _ => false,
         }
     }
@@ -307,6 +328,7 @@ impl Machine for Groups {
             }
             Timer::Consumer(group, timer) => self.consumer_timer(turn, group, timer),
             Timer::ShareSession(group, member) => self.share_session_ended(turn, group, member),
+            Timer::Streams(group, timer) => self.streams_timer(turn, group, timer),
             Timer::Expiry(from) => self.expire_offsets(turn, from),
             Timer::TopicsDeleted(deletion, from) => self.topics_deleted(turn, deletion, from),
         }
@@ -346,6 +368,12 @@ impl Machine for Groups {
             | Record::ShareTargetMember(..)
             | Record::ShareCurrent(..)
             | Record::SharePartitions(..) => self.apply_to_share_group(record),
+            Record::StreamsGroup(..)
+            | Record::StreamsTopology(..)
+            | Record::StreamsMember(..)
+            | Record::StreamsTarget(..)
+            | Record::StreamsTargetMember(..)
+            | Record::StreamsCurrent(..) => self.apply_to_streams_group(record),
         }
     }
 
@@ -376,6 +404,7 @@ impl Machine for Groups {
             match group {
                 Group::Classic(group) => group.resume(turn),
                 Group::Share(group) => group.resume(turn),
+                Group::Streams(group) => group.resume(turn),
                 Group::Consumer(group) => {
                     let timers = group.loaded(turn.world);
                     set_timers(turn, id, timers.into_iter());

@@ -15,6 +15,14 @@ pub(crate) fn place_in_table(text: &str) -> u64 {
     (i64::from(of_string(text)) as u64).wrapping_mul(FIBONACCI)
 }
 
+/// Sort key for the order in which a Java `HashMap` with this many entries lists its keys.
+pub(crate) fn bucket(text: &str, entries: usize) -> usize {
+    // The map begins with 16 buckets, and doubles them when it has more entries than three quarters of them.
+    let buckets = (entries * 4).div_ceil(3).next_power_of_two().max(16);
+    let hash = of_string(text).cast_unsigned();
+    (hash ^ hash >> 16) as usize & (buckets - 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,8 @@
 //! Begin with `groups.rs`, which passes each `Command` on. `classic/` has the protocol of JoinGroup and SyncGroup, in
 //! which a member computes the assignment. `consumer/` has the protocol of KIP-848, in which the coordinator does.
 //! `migration.rs` converts groups between the two, and `offsets/` keeps the committed offsets of both.
-//! `share/` has the members of share groups. `membership/` has what the groups with member epochs have in common.
+//! `share/` has the members of share groups, and `streams/` the groups of Kafka Streams (KIP-1071).
+//! `membership/` has what the groups with member epochs have in common.
 
 mod classic;
 pub mod consumer;
@@ -21,6 +22,7 @@ pub(crate) mod records;
 mod share;
 mod size;
 mod sorted;
+mod streams;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -29,6 +31,7 @@ mod turn;
 
 use crate::group::consumer::matching::Matching;
 use crate::group::consumer::target::Targets;
+use crate::group::streams::StreamsTargets;
 use crate::share::ShareError;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
@@ -51,6 +54,7 @@ use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_schema::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_schema::share_group_describe_response::DescribedGroup as DescribedShareGroup;
 use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_schema::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
 use ottla_schema::sync_group_request::SyncGroupRequest;
 use ottla_schema::sync_group_response::SyncGroupResponse;
 use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
@@ -60,8 +64,10 @@ use std::sync::Arc;
 
 pub use consumer::fault;
 pub use groups::{Groups, Timer};
+pub use membership::Refusal;
 pub use offsets::{answer_to_commit, answer_to_transactional_commit};
 pub use share::{PartitionSet, PartitionsChange, ShareHeartbeat, SharePartitions};
+pub use streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};
 
 /// The client that sent a request, and the version of the request.
 #[derive(Clone, Debug)]
@@ -153,6 +159,11 @@ pub enum Command {
     DescribeShare(CompactString),
     /// A step in creating, resetting or deleting the states of a share group's partitions.
     SharePartitions(CompactString, PartitionsChange),
+    StreamsHeartbeat(Client, Box<StreamsRequest>),
+    /// Result of a background task: the target assignment of a large streams group.
+    StreamsAssigned(CompactString, StreamsTargets),
+    /// StreamsGroupDescribe for one group id.
+    DescribeStreams(CompactString),
     /// DeleteGroups for one group id. The states of a share group must be deleted first.
     Delete(CompactString),
     /// Lists the groups of this coordinator with these states and types.
@@ -161,7 +172,7 @@ pub enum Command {
     TopicsDeleted(DeletedTopics),
 }
 
-/// The response to a `Command`, in the variant with the same name. `Matched` and `Assigned` get no reply.
+/// The response to a `Command`, in the variant with the same name. The results of background tasks get no reply.
 pub enum Reply {
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
@@ -178,6 +189,8 @@ pub enum Reply {
     ShareHeartbeat(Result<ShareHeartbeat, ShareError>),
     DescribeShare(Result<DescribedShareGroup, ShareError>),
     SharePartitions(Result<SharePartitions, ShareError>),
+    StreamsHeartbeat(Result<StreamsHeartbeat, Refusal>),
+    DescribeStreams(Result<DescribedStreamsGroup, Refusal>),
     Delete(DeletableGroupResult),
     List(Vec<ListedGroup>),
     /// The reply to `Command::TopicsDeleted`.

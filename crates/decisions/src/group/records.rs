@@ -34,6 +34,18 @@ use ottla_schema::share_group_target_assignment_member_key::ShareGroupTargetAssi
 use ottla_schema::share_group_target_assignment_member_value::ShareGroupTargetAssignmentMemberValue;
 use ottla_schema::share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey;
 use ottla_schema::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+use ottla_schema::streams_group_current_member_assignment_key::StreamsGroupCurrentMemberAssignmentKey;
+use ottla_schema::streams_group_current_member_assignment_value::StreamsGroupCurrentMemberAssignmentValue;
+use ottla_schema::streams_group_member_metadata_key::StreamsGroupMemberMetadataKey;
+use ottla_schema::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
+use ottla_schema::streams_group_metadata_key::StreamsGroupMetadataKey;
+use ottla_schema::streams_group_metadata_value::StreamsGroupMetadataValue;
+use ottla_schema::streams_group_target_assignment_member_key::StreamsGroupTargetAssignmentMemberKey;
+use ottla_schema::streams_group_target_assignment_member_value::StreamsGroupTargetAssignmentMemberValue;
+use ottla_schema::streams_group_target_assignment_metadata_key::StreamsGroupTargetAssignmentMetadataKey;
+use ottla_schema::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
+use ottla_schema::streams_group_topology_key::StreamsGroupTopologyKey;
+use ottla_schema::streams_group_topology_value::StreamsGroupTopologyValue;
 
 records! {
     Offset(OffsetCommitKey, OffsetCommitValue) offset_version;
@@ -51,6 +63,12 @@ records! {
     ShareTargetMember(ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue) |_| 0;
     ShareCurrent(ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue) |_| 0;
     SharePartitions(ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue) |_| 0;
+    StreamsGroup(StreamsGroupMetadataKey, StreamsGroupMetadataValue) |_| 0;
+    StreamsTopology(StreamsGroupTopologyKey, StreamsGroupTopologyValue) |_| 0;
+    StreamsMember(StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue) |_| 0;
+    StreamsTarget(StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue) |_| 0;
+    StreamsTargetMember(StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue) |_| 0;
+    StreamsCurrent(StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue) |_| 0;
 }
 
 /// Only version 1 has a field for the time at which the offset expires.

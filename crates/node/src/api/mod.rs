@@ -91,6 +91,8 @@ pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
+pub(crate) mod streams_group_describe;
+pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
@@ -318,6 +320,8 @@ apis! {
     Broker write_share_group_state(coordinators) write_share_group_state_request::WriteShareGroupStateRequest 0..=1;
     Broker delete_share_group_state(coordinators) delete_share_group_state_request::DeleteShareGroupStateRequest 0..=0;
     Broker read_share_group_state_summary(coordinators) read_share_group_state_summary_request::ReadShareGroupStateSummaryRequest 0..=1;
+    Broker streams_group_heartbeat(metadata, controller, coordinators) streams_group_heartbeat_request::StreamsGroupHeartbeatRequest 0..=0;
+    Broker streams_group_describe(metadata, coordinators) streams_group_describe_request::StreamsGroupDescribeRequest 0..=0;
     Broker describe_share_group_offsets(metadata, coordinators) describe_share_group_offsets_request::DescribeShareGroupOffsetsRequest 0..=1;
     Broker alter_share_group_offsets(metadata, controller, coordinators) alter_share_group_offsets_request::AlterShareGroupOffsetsRequest 0..=0;
     Broker delete_share_group_offsets(metadata, coordinators) delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest 0..=0;

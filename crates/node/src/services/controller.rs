@@ -18,6 +18,7 @@ use ottla_decisions::raft::replica;
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_schema::create_topics_response::CreatableTopicResult;
 use ottla_schema::{Message, Request};
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,14 +108,17 @@ impl ControllerAccess {
         }))
     }
 
-    /// Asks the controller to create topics automatically. The caller sees in the metadata whether that worked.
-    pub async fn create_topics(&self, cx: &Context, topics: Vec<CreatableTopic>) {
+    /// Asks the controller to create topics automatically. Returns its results, or none if they did not come in time.
+    pub async fn create_topics(&self, cx: &Context, topics: Vec<CreatableTopic>) -> Vec<CreatableTopicResult> {
         let request = CreateTopicsRequest {
             topics,
             timeout_ms: self.metadata.config().request_timeout_ms(),
             ..CreateTopicsRequest::default()
         };
-        let _ = timeout(CREATION_PATIENCE, self.control_as(cx, CREATE_TOPICS_VERSION, request)).await;
+        match timeout(CREATION_PATIENCE, self.control_as(cx, CREATE_TOPICS_VERSION, request)).await {
+            Ok(Ok(response)) => response.topics,
+            Ok(Err(Stopped)) | Err(_) => Vec::new(),
+        }
     }
 
     /// Creates a topic that this broker itself needs, so the permissions of the client do not matter.

@@ -63,9 +63,18 @@ impl Metadata {
     /// Whether clients can use the consumer group protocol of KIP-848: the cluster's features and the configuration
     /// must allow it.
     pub fn has_consumer_protocol(&self) -> bool {
+        self.has_group_protocol("consumer", feature::GROUP_VERSION)
+    }
+
+    /// The same for the streams protocol of KIP-1071.
+    pub fn has_streams_protocol(&self) -> bool {
+        self.has_group_protocol("streams", feature::STREAMS_VERSION)
+    }
+
+    fn has_group_protocol(&self, protocol: &str, feature: &str) -> bool {
         let config = self.config();
         let served = config.values().list("group.coordinator.rebalance.protocols");
-        self.image().feature(feature::GROUP_VERSION) >= 1 && served.iter().any(|name| name == "consumer")
+        self.image().feature(feature) >= 1 && served.iter().any(|name| name == protocol)
     }
 
     /// Fails unless the cluster's features allow share groups.

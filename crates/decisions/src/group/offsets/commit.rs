@@ -1,6 +1,7 @@
 //! OffsetCommit and OffsetDelete.
 
 use crate::group::groups::Group;
+use crate::group::membership::Committer;
 use crate::group::offsets::{key, tombstone};
 use crate::group::records::Record;
 use crate::group::size::LONGEST_TEXT;
@@ -49,6 +50,13 @@ impl Groups {
         match self.groups.get(&request.group_id) {
             Some(Group::Classic(group)) => group.check_commit(turn, &request.member_id, instance, generation),
             Some(Group::Consumer(group)) => consumer_dispatch::check_commit(group, client, request),
+            Some(Group::Streams(group)) => {
+                let partitions = request.topics.iter().flat_map(|topic| {
+                    let partitions = topic.partitions.iter();
+                    partitions.map(|partition| (&topic.name, partition.partition_index))
+                });
+                group.check_commit(&Committer::of(client, request), partitions)
+            }
             Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // A client that stores offsets without being a member of a group.
             None if generation < 0 => Ok(()),

@@ -4,7 +4,6 @@
 //! counts from the commit, or, in an empty classic group, from the moment when the group became empty.
 
 use crate::group::classic::{ClassicGroup, ClassicGroupState};
-use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer_dispatch::set_timers;
 use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, Offsets, tombstone};
@@ -40,7 +39,9 @@ impl Groups {
             seen += 1 + self.offsets.count(id);
             let records = match group {
                 Group::Classic(group) => expired(id, group, self.offsets.of(id), (turn.now(), retention_ms)),
-                Group::Consumer(group) => Some(unread(id, group, self.offsets.of(id), (turn.now(), retention_ms))),
+                Group::Consumer(_) | Group::Streams(_) => {
+                    Some(unread(id, group, self.offsets.of(id), (turn.now(), retention_ms)))
+                }
                 // Share groups never expire.
                 Group::Share(_) => None,
             };
@@ -96,6 +97,7 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
             Group::Consumer(group) => group.is_subscribed_to(topic),
+            Group::Streams(group) => group.is_subscribed_to(topic),
             Group::Share(_) => false,
         }
     }
@@ -106,6 +108,7 @@ impl Group {
             Group::Classic(group) => vec![group.tombstone()],
             Group::Consumer(group) => group.tombstones(),
             Group::Share(group) => group.tombstones(),
+            Group::Streams(group) => group.tombstones(),
         }
     }
 
@@ -114,16 +117,17 @@ impl Group {
         match self {
             Group::Classic(group) => group.stop_timers(turn),
             Group::Consumer(group) => set_timers(turn, &group.id, group.stopped_timers()),
+            Group::Streams(group) => group.stop_timers(turn),
             // It is removed only without members, so it has no timers.
             Group::Share(_) => {}
         }
     }
 }
 
-/// Tombstones for expired offsets of topics that no member of a consumer group subscribes to.
+/// Tombstones for expired offsets of topics that no member of a consumer group or a streams group reads.
 fn unread(
     id: &CompactString,
-    group: &ConsumerGroup,
+    group: &Group,
     offsets: Option<&ByTopic>,
     (now, retention_ms): (Timestamp, i64),
 ) -> Vec<Record> {

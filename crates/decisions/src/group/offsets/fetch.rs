@@ -18,12 +18,16 @@ impl Groups {
         stability: Stability,
     ) -> OffsetFetchResponseGroup {
         let known = self.groups.get(&request.group_id);
-        if let Some(Group::Consumer(group)) = known
-            && let Err(refusal) = group.may_fetch(request.member_id.as_deref(), request.member_epoch)
-        {
+        let (member, epoch) = (request.member_id.as_deref(), request.member_epoch);
+        let allowed = match known {
+            Some(Group::Consumer(group)) => group.may_fetch(member, epoch).map_err(|refusal| refusal.error),
+            Some(Group::Streams(group)) => group.check_fetch(member, epoch),
+            Some(Group::Classic(_) | Group::Share(_)) | None => Ok(()),
+        };
+        if let Err(error) = allowed {
             return OffsetFetchResponseGroup {
                 group_id: request.group_id,
-                error_code: refusal.error.code(),
+                error_code: error.code(),
                 ..Default::default()
             };
         }

@@ -38,6 +38,13 @@ impl Groups {
                 let permit = group.may_commit(&committer).map_err(|refusal| refusal.error)?;
                 check_partitions(&permit, request)?;
             }
+            Some(Group::Streams(group)) => {
+                let partitions = request.topics.iter().flat_map(|topic| {
+                    let partitions = topic.partitions.iter();
+                    partitions.map(|partition| (&topic.name, partition.partition_index))
+                });
+                group.check_commit(&Committer::in_transaction(request), partitions)?;
+            }
             None if generation < 0 => {}
             Some(Group::Share(_)) | None => return Err(ErrorCode::GroupIdNotFound),
         }

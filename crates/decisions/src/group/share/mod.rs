@@ -136,7 +136,7 @@ impl Groups {
         match self.groups.get_mut(id) {
             None => Ok(None),
             Some(Group::Share(group)) => Ok(Some(group)),
-            Some(Group::Classic(_) | Group::Consumer(_)) => {
+            Some(Group::Classic(_) | Group::Consumer(_) | Group::Streams(_)) => {
                 let message = format_compact!("Group {id} is not a share group.");
                 Err(ShareError::new(ErrorCode::GroupIdNotFound, message))
             }

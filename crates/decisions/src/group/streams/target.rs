@@ -1,0 +1,153 @@
+//! Target assignments: computed when the group epoch has increased, but not during the initial rebalance delay, and not more
+//! often than `streams.assignment.interval.ms` allows.
+//!
+//! A small group gets its new target within the heartbeat that finds it due. For a large one, that heartbeat starts a
+//! background task, and members learn of the result with later heartbeats.
+
+use crate::group::Command;
+use crate::group::membership::{first_batch, write};
+use crate::group::records::Record;
+use crate::group::streams::assignor::{Candidate, assign};
+use crate::group::streams::layout::Layout;
+use crate::group::streams::tasks::Tasks;
+use crate::group::streams::{Member, Settings, StreamsGroup};
+use crate::group::turn::Turn;
+use compact_str::CompactString;
+use ottla_base::types::Timestamp;
+use std::sync::Arc;
+use tracing::warn;
+
+/// Maximum number of members and copies of tasks that a heartbeat assigns itself. A member counts as `MEMBER_WEIGHT` tasks,
+/// because each one needs a record in the heartbeat's batch.
+const MOST_AT_ONCE: usize = 5_000;
+const MEMBER_WEIGHT: usize = 10;
+
+/// A target assignment that was computed for a group epoch.
+pub struct StreamsTargets {
+    pub(super) epoch: i32,
+    /// Sorted by member id.
+    members: Vec<(CompactString, Arc<Tasks>)>,
+}
+
+impl StreamsTargets {
+    pub(super) fn of(&self, member: &CompactString) -> Arc<Tasks> {
+        let found = self.members.iter().find(|(id, _)| id == member);
+        found.map(|(_, target)| target.clone()).unwrap_or_default()
+    }
+}
+
+/// Everything that an assignment depends on. It does not borrow from the group, so a background task can take it.
+pub struct AssignmentInput {
+    epoch: i32,
+    layout: Arc<Layout>,
+    standby_replicas: usize,
+    ids: Vec<CompactString>,
+    members: Vec<Candidate>,
+}
+
+impl AssignmentInput {
+    /// Whether computing the assignment would delay other groups.
+    pub fn takes_long(&self) -> bool {
+        let tasks = self.layout.tasks.values();
+        let tasks: usize = tasks.map(|range| usize::try_from(range.count).unwrap_or(0)).sum();
+        tasks.saturating_mul(self.standby_replicas + 1) + self.members.len() * MEMBER_WEIGHT > MOST_AT_ONCE
+    }
+
+    /// If the topology is not ready, it has no tasks, and all targets are empty.
+    pub fn assign(self) -> StreamsTargets {
+        let targets = assign(&self.layout, &self.members, self.standby_replicas);
+        StreamsTargets {
+            epoch: self.epoch,
+            members: self.ids.into_iter().zip(targets.into_iter().map(Arc::new)).collect(),
+        }
+    }
+}
+
+impl StreamsGroup {
+    /// The member's part of the target assignment; empty if it has none yet.
+    pub(super) fn target(&self, member: &str) -> Arc<Tasks> {
+        self.membership.targets.get(member).cloned().unwrap_or_default()
+    }
+
+    /// Copies the input of an assignment. `speaker` is the member whose heartbeat the group has not stored yet.
+    pub(super) fn assignment_input(
+        &self,
+        epoch: i32,
+        layout: &Arc<Layout>,
+        settings: &Settings,
+        speaker: Option<&Member>,
+    ) -> AssignmentInput {
+        let others = self.membership.members.values();
+        let others = others.filter(|member| speaker.is_none_or(|speaker| speaker.id != member.id));
+        let mut members: Vec<&Member> = others.chain(speaker).collect();
+        members.sort_by_key(|member| &member.id);
+        let candidates = members.iter().map(|member| Candidate {
+            process: member.about.process_id.clone(),
+            previous: self.target(&member.id),
+        });
+        AssignmentInput {
+            epoch,
+            layout: layout.clone(),
+            standby_replicas: usize::try_from(settings.standby_replicas).unwrap_or(0),
+            members: candidates.collect(),
+            ids: members.iter().map(|member| member.id.clone()).collect(),
+        }
+    }
+
+    /// The records of the targets that have changed, and then the record with their epoch.
+    pub(super) fn target_records(&self, targets: &StreamsTargets, now: Timestamp) -> impl Iterator<Item = Record> {
+        let changed = targets.members.iter();
+        let changed = changed.filter(|(id, target)| self.membership.targets.get(id) != Some(target));
+        let records = changed.map(|(id, target)| self.target_member_record(id, Some(target)));
+        records.chain([self.target_record(Some((targets.epoch, now)))])
+    }
+
+    /// Starts a background task. Its result comes back to `store_targets`.
+    pub(super) fn assign_in_background(&mut self, turn: &mut Turn<'_>, input: AssignmentInput) {
+        self.soft.is_assigning = true;
+        let id = self.id.clone();
+        let errand = move || Command::StreamsAssigned(id, input.assign());
+        turn.decision.errands.push(Box::new(errand));
+    }
+
+    /// Writes one batch of the targets from a background task. If there are more, they come back with another command.
+    pub(super) fn store_targets(&mut self, turn: &mut Turn<'_>, mut targets: StreamsTargets) {
+        // A group that has not asked for them was deleted and created again meanwhile.
+        if !std::mem::take(&mut self.soft.is_assigning) || targets.epoch <= self.membership.target_epoch {
+            return;
+        }
+        targets
+            .members
+            .retain(|(id, _)| self.membership.members.contains_key(id));
+        let (records, is_all) = first_batch(self.target_records(&targets, turn.now()), turn.room());
+        if let Err(error) = write(turn, records) {
+            // The next heartbeat starts again.
+            warn!("Group {} gets no new target: {}", self.id, error.text());
+        } else if !is_all {
+            self.soft.is_assigning = true;
+            let id = self.id.clone();
+            let errand = move || Command::StreamsAssigned(id, targets);
+            turn.decision.errands.push(Box::new(errand));
+        }
+    }
+
+    /// Computes the first target assignment, so that the next heartbeat of each member gets its tasks.
+    pub(super) fn end_initial_delay(&mut self, turn: &mut Turn<'_>) {
+        self.soft.is_delayed = false;
+        let (settings, epoch) = (self.settings(turn.world), self.membership.epoch);
+        let is_due = (self.membership).is_assignment_due(epoch, turn.now(), settings.assignment_interval_ms);
+        // If the topics have changed, the next heartbeat increases the epoch and computes the assignment for that.
+        let Some(layout) = self
+            .known_layout()
+            .filter(|_| is_due && !self.is_empty() && !self.soft.is_assigning)
+        else {
+            return;
+        };
+        let input = self.assignment_input(epoch, layout, &settings, None);
+        if input.takes_long() {
+            return self.assign_in_background(turn, input);
+        }
+        self.soft.is_assigning = true;
+        self.store_targets(turn, input.assign());
+    }
+}
