@@ -10,7 +10,7 @@ use std::process::ExitCode;
 const NAME: &str = "help";
 
 /// Tools of Apache Kafka that this program does not have.
-const ONLY_IN_KAFKA: [&str; 10] = [
+const ONLY_IN_KAFKA: [&str; 9] = [
     "client-metrics",
     "console-share-consumer",
     "jmx",
@@ -19,7 +19,6 @@ const ONLY_IN_KAFKA: [&str; 10] = [
     "share-consumer-perf-test",
     "share-groups",
     "streams-application-reset",
-    "streams-groups",
     "verifiable-share-consumer",
 ];
 

@@ -53,6 +53,7 @@ pub mod properties;
 mod reassign_partitions;
 pub mod scram_users;
 pub mod similar;
+mod streams_groups;
 mod table;
 mod throttle;
 mod thrown;
@@ -122,6 +123,7 @@ tools! {
     "metadata-quorum" metadata_quorum "Describes the quorum of controllers";
     "producer-perf-test" producer_perf_test "Measures how fast records are written";
     "reassign-partitions" reassign_partitions "Moves partitions between brokers and directories";
+    "streams-groups" streams_groups "Lists, describes, resets and deletes streams groups";
     "topics" topics "Creates, deletes, describes and changes topics";
     "transactions" transactions "Lists, describes and aborts transactions";
     "verifiable-consumer" verifiable_consumer "Reads records, and tells of each step as JSON";

@@ -6,7 +6,7 @@ use crate::cli::{Action, storage};
 use crate::tools::Tool;
 
 /// Names of the Java classes without their packages, and the tools.
-const CLASSES: [(&str, &str); 25] = [
+const CLASSES: [(&str, &str); 26] = [
     ("AclCommand", "acls"),
     ("BrokerApiVersionsCommand", "broker-api-versions"),
     ("ClusterTool", "cluster"),
@@ -28,6 +28,7 @@ const CLASSES: [(&str, &str); 25] = [
     ("ProducerPerformance", "producer-perf-test"),
     ("ReassignPartitionsCommand", "reassign-partitions"),
     ("StorageTool", "storage"),
+    ("StreamsGroupCommand", "streams-groups"),
     ("TopicCommand", "topics"),
     ("TransactionsCommand", "transactions"),
     ("VerifiableConsumer", "verifiable-consumer"),
