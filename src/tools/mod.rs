@@ -11,6 +11,7 @@
 //! - `thrown.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
+//! - `group_offsets/` resets and deletes the offsets of groups.
 //! - `internal.rs` and `declared.rs` decode the records of internal topics.
 //!
 //! Calls like `client.ask("createTopics", …)` pass the name that Kafka's admin client has for the call. It only appears
@@ -36,6 +37,7 @@ pub mod ended;
 pub mod feature_levels;
 mod features;
 mod get_offsets;
+mod group_offsets;
 mod groups;
 mod internal;
 mod java_order;
@@ -52,6 +54,7 @@ pub mod properties;
 mod reassign_partitions;
 pub mod scram_users;
 pub mod similar;
+mod streams_groups;
 mod table;
 mod throttle;
 mod thrown;
@@ -122,6 +125,7 @@ tools! {
     "metadata-quorum" metadata_quorum "Describes the quorum of controllers";
     "producer-perf-test" producer_perf_test "Measures how fast records are written";
     "reassign-partitions" reassign_partitions "Moves partitions between brokers and directories";
+    "streams-groups" streams_groups "Lists, describes, resets and deletes streams groups";
     "topics" topics "Creates, deletes, describes and changes topics";
     "transactions" transactions "Lists, describes and aborts transactions";
     "verifiable-consumer" verifiable_consumer "Reads records, and tells of each step as JSON";

@@ -29,6 +29,7 @@ const CLASSES: [(&str, &str); 26] = [
     ("ProducerPerformance", "producer-perf-test"),
     ("ReassignPartitionsCommand", "reassign-partitions"),
     ("StorageTool", "storage"),
+    ("StreamsGroupCommand", "streams-groups"),
     ("TopicCommand", "topics"),
     ("TransactionsCommand", "transactions"),
     ("VerifiableConsumer", "verifiable-consumer"),
