@@ -11,7 +11,7 @@
 //! - `thrown.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
-//! - `group_offsets/` resets and deletes the offsets of groups.
+//! - `group_offsets/` resets and deletes the offsets of groups, and `group_tool.rs` lists share and streams groups.
 //! - `internal.rs` and `declared.rs` decode the records of internal topics.
 //!
 //! Calls like `client.ask("createTopics", …)` pass the name that Kafka's admin client has for the call. It only appears
@@ -38,6 +38,7 @@ pub mod feature_levels;
 mod features;
 mod get_offsets;
 mod group_offsets;
+mod group_tool;
 mod groups;
 mod internal;
 mod java_order;
@@ -53,6 +54,7 @@ mod progress;
 pub mod properties;
 mod reassign_partitions;
 pub mod scram_users;
+mod share_groups;
 pub mod similar;
 mod streams_groups;
 mod table;
@@ -125,6 +127,7 @@ tools! {
     "metadata-quorum" metadata_quorum "Describes the quorum of controllers";
     "producer-perf-test" producer_perf_test "Measures how fast records are written";
     "reassign-partitions" reassign_partitions "Moves partitions between brokers and directories";
+    "share-groups" share_groups "Lists, describes, resets and deletes share groups";
     "streams-groups" streams_groups "Lists, describes, resets and deletes streams groups";
     "topics" topics "Creates, deletes, describes and changes topics";
     "transactions" transactions "Lists, describes and aborts transactions";

@@ -12,3 +12,9 @@ pub fn show<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) {
         say(cells.collect::<String>());
     }
 }
+
+/// The width of a column with these values, in the tools for groups.
+pub fn widest<'a>(values: impl IntoIterator<Item = &'a str>) -> usize {
+    let widths = values.into_iter().map(|value| value.chars().count());
+    widths.max().unwrap_or(0).max(15)
+}

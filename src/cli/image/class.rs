@@ -6,7 +6,7 @@ use crate::cli::{Action, storage};
 use crate::tools::Tool;
 
 /// Names of the Java classes without their packages, and the tools.
-const CLASSES: [(&str, &str); 26] = [
+const CLASSES: [(&str, &str); 28] = [
     ("AclCommand", "acls"),
     ("BrokerApiVersionsCommand", "broker-api-versions"),
     ("ClusterTool", "cluster"),
@@ -28,6 +28,7 @@ const CLASSES: [(&str, &str); 26] = [
     ("MetadataQuorumCommand", "metadata-quorum"),
     ("ProducerPerformance", "producer-perf-test"),
     ("ReassignPartitionsCommand", "reassign-partitions"),
+    ("ShareGroupCommand", "share-groups"),
     ("StorageTool", "storage"),
     ("StreamsGroupCommand", "streams-groups"),
     ("TopicCommand", "topics"),

@@ -7,7 +7,7 @@ use crate::tools::consumer_groups::members::DescribeGroupError;
 use crate::tools::consumer_groups::{ended, failed, json, meant, members, wrapped};
 use crate::tools::ended::Ended;
 use crate::tools::group_offsets::error;
-use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, target};
+use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{java_order, output, progress, say};
@@ -22,31 +22,26 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     groups.sort_unstable();
     groups.dedup();
     java_order::sort(&mut groups, java_order::USUAL_ROOM, |id| id);
-    let (count, mut active) = (groups.len(), Vec::new());
+    let (count, mut errors) = (groups.len(), Vec::new());
     for (id, number) in groups.into_iter().zip(1..) {
         let step = |what: &str, partitions: usize| {
             progress::show(format_args!("Group {number} of {count}: {what} {partitions} offsets"));
         };
-        // A group that does not exist yet can be reset, too. Committing its offsets creates it.
-        let offsets = match state(client, &id).await?.as_deref() {
-            None | Some("Empty" | "Dead") => {
-                let partitions = scope(client, options, &id).await?;
-                step("looking up", partitions.len());
-                check(client, &partitions).await.map_err(ended)?;
-                let offsets = target(client, options, &id, partitions, numbers).await.map_err(ended)?;
-                if options.has("execute") {
-                    step("committing", offsets.len());
-                    offsets::commit(client, &id, &offsets).await.map_err(failed)?;
-                }
-                offsets
+        let offsets = match reset_group(client, options, &id, numbers, step).await {
+            Ok(Ok(offsets)) => offsets,
+            // The groups before this one may have been changed, so they are printed first.
+            Err(ended) if format == Output::Json && !reset.is_empty() => {
+                errors.push(ended.into_text());
+                break;
             }
-            Some(state) => {
+            Err(ended) => return Err(ended),
+            Ok(Err(ActiveGroup { state })) => {
                 let refusal = error(format_args!(
                     "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
                 ));
                 match format {
                     Output::Text => say(refusal),
-                    Output::Json => active.push(refusal),
+                    Output::Json => errors.push(refusal),
                 }
                 Offsets::new()
             }
@@ -65,11 +60,42 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     } else {
         show(&reset)
     }
-    if active.is_empty() {
+    if errors.is_empty() {
         Ok(())
     } else {
-        Err(Ended::failed(active.concat()))
+        Err(Ended::failed(errors.concat()))
     }
+}
+
+/// A group that cannot be reset because it has members.
+struct ActiveGroup {
+    state: String,
+}
+
+/// Computes the new offsets of a group, and commits them with `--execute`. `step` shows the progress.
+async fn reset_group(
+    client: &mut Client,
+    options: &Options,
+    id: &str,
+    numbers: NumberOptions,
+    step: impl Fn(&str, usize),
+) -> Result<Result<Offsets, ActiveGroup>, Ended> {
+    // A group that does not exist yet can be reset, too. Committing its offsets creates it.
+    if let Some(state) = state(client, id)
+        .await?
+        .filter(|state| state != "Empty" && state != "Dead")
+    {
+        return Ok(Err(ActiveGroup { state }));
+    }
+    let partitions = scope(client, options, id).await?;
+    step("looking up", partitions.len());
+    check(client, &partitions).await.map_err(ended)?;
+    let offsets = target(client, options, id, partitions, numbers).await.map_err(ended)?;
+    if options.has("execute") {
+        step("committing", offsets.len());
+        offsets::commit(client, id, &offsets).await.map_err(failed)?;
+    }
+    Ok(Ok(offsets))
 }
 
 /// Returns the state of a group, or `None` if the group does not exist yet.
@@ -102,29 +128,4 @@ async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<T
     partitions_of(client, options, options.texts("topic"))
         .await
         .map_err(ended)
-}
-
-fn show(reset: &[(String, Vec<(TopicPartition, i64)>)]) {
-    let widest =
-        |texts: &mut dyn Iterator<Item = &str>| texts.map(|text| text.chars().count()).max().unwrap_or(0).max(15);
-    let groups = widest(&mut reset.iter().map(|(id, _)| id.as_str()));
-    let topics = widest(
-        &mut reset
-            .iter()
-            .flat_map(|(_, offsets)| offsets)
-            .map(|(partition, _)| partition.topic.as_str()),
-    );
-    let mut lines = String::new();
-    if !reset.is_empty() {
-        lines += &format!(
-            "\n{:<groups$} {:<topics$} {:<10} NEW-OFFSET",
-            "GROUP", "TOPIC", "PARTITION"
-        );
-    }
-    for (id, offsets) in reset {
-        for (TopicPartition { topic, index }, offset) in offsets {
-            lines += &format!("\n{id:<groups$} {topic:<topics$} {index:<10} {offset}");
-        }
-    }
-    say(lines);
 }

@@ -4,6 +4,7 @@ use crate::tools::ended::Ended;
 use crate::tools::group_offsets::error;
 use crate::tools::group_offsets::reset::named_partitions;
 use crate::tools::options::Options;
+use crate::tools::table::widest;
 use crate::tools::{say, thrown};
 use ottla_base::error_code::ErrorCode;
 use ottla_remote::client::Client;
@@ -59,12 +60,7 @@ pub async fn offsets(client: &mut Client, group: &str, partitions: &BTreeSet<Top
 }
 
 fn show(outcomes: &Outcomes) {
-    let width = outcomes
-        .keys()
-        .map(|(topic, _)| topic.chars().count())
-        .max()
-        .unwrap_or(0)
-        .max(15);
+    let width = widest(outcomes.keys().map(|(topic, _)| topic.as_str()));
     let line = |topic: &str, partition: &str, status: &str| format!("\n{topic:<width$} {partition:<10} {status:<15}");
     let mut lines = line("TOPIC", "PARTITION", "STATUS");
     let mut sorted: Vec<_> = outcomes.iter().collect();

@@ -1,4 +1,4 @@
-//! Resets and deletes the committed offsets of a group, for `kafka-consumer-groups` and `kafka-streams-groups`.
+//! Resets and deletes the committed offsets of a group, for the tools for consumer, share and streams groups.
 
 pub mod delete;
 pub mod reset;

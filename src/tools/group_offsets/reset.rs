@@ -4,6 +4,7 @@ use crate::tools::ended::Ended;
 use crate::tools::group_offsets::{OffsetsError, error, failed, time, wrapped};
 use crate::tools::options::Options;
 use crate::tools::output::Output;
+use crate::tools::table::widest;
 use crate::tools::{complain, java_order, output, say, text_of};
 use ottla_base::system;
 use ottla_remote::client::failure::Failure;
@@ -27,7 +28,7 @@ const SCENARIOS: [&str; 8] = [
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// The values of `--shift-by` and `--to-offset`. They are parsed before the first request.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct NumberOptions {
     shift_by: Option<i64>,
     to_offset: Option<i64>,
@@ -236,8 +237,9 @@ async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str)
     }
     match planned {
         Some(planned) => within_logs(client, planned).await,
+        None if is_json(options) => Err(failed(format_args!("No reset plan for group {id} found"))),
         None => {
-            warn(options, error(format_args!("No reset plan for group {id} found")));
+            say(error(format_args!("No reset plan for group {id} found")));
             Ok(Offsets::new())
         }
     }
@@ -264,6 +266,26 @@ impl Row<'_> {
             offset: number(2).filter(|_| fields.len() <= 3)?,
         })
     }
+}
+
+/// Prints the new offsets of groups as a table.
+pub fn show(reset: &[(String, Vec<(TopicPartition, i64)>)]) {
+    let groups = widest(reset.iter().map(|(id, _)| id.as_str()));
+    let partitions = reset.iter().flat_map(|(_, offsets)| offsets);
+    let topics = widest(partitions.map(|(partition, _)| partition.topic.as_str()));
+    let mut lines = String::new();
+    if !reset.is_empty() {
+        lines += &format!(
+            "\n{:<groups$} {:<topics$} {:<10} NEW-OFFSET",
+            "GROUP", "TOPIC", "PARTITION"
+        );
+    }
+    for (id, offsets) in reset {
+        for (TopicPartition { topic, index }, offset) in offsets {
+            lines += &format!("\n{id:<groups$} {topic:<topics$} {index:<10} {offset}");
+        }
+    }
+    say(lines);
 }
 
 /// Formats the new offsets as CSV for `--from-file`. With `alone`, there is only one group, and its column is left out.
@@ -294,10 +316,10 @@ fn quoted(field: &str) -> String {
 
 /// Prints a warning. Kafka's tool uses standard output for it, where it would break the JSON.
 fn warn(options: &Options, text: impl std::fmt::Display) {
+    if is_json(options) { complain(text) } else { say(text) }
+}
+
+fn is_json(options: &Options) -> bool {
     // Not every tool has `--output`.
-    if options.names().contains(&output::OPTION.name) && Output::read(options, &[]) == Ok(Output::Json) {
-        complain(text)
-    } else {
-        say(text)
-    }
+    options.names().contains(&output::OPTION.name) && Output::read(options, &[]) == Ok(Output::Json)
 }

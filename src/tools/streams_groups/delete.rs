@@ -3,8 +3,9 @@
 use crate::tools::ended::Ended;
 use crate::tools::group_offsets::delete::Outcomes;
 use crate::tools::group_offsets::{delete, error};
+use crate::tools::group_tool::quoted;
 use crate::tools::options::Options;
-use crate::tools::streams_groups::{described, each_meant, input_partitions, internal_topics, streams_groups, wrapped};
+use crate::tools::streams_groups::{TOOL, described, input_partitions, internal_topics};
 use crate::tools::{java_order, say, thrown};
 use ottla_base::types::ErrorCode;
 use ottla_remote::client::Client;
@@ -13,8 +14,8 @@ use std::collections::BTreeSet;
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended> {
-    let meant = each_meant(client, options).await?;
-    let listed = streams_groups(client, &[]).await.map_err(wrapped)?;
+    let meant = TOOL.each_meant(client, options).await?;
+    let listed = TOOL.groups(client).await?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     for id in meant {
         match group(client, options, &id, &listed).await {
@@ -66,10 +67,6 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended>
         ));
     }
     Ok(())
-}
-
-fn quoted<'a>(ids: impl Iterator<Item = &'a String>) -> String {
-    format!("'{}'", ids.map(String::as_str).collect::<Vec<_>>().join("', '"))
 }
 
 /// Deletes one group, and returns the internal topics that are to go with it. The error is the reason to print.

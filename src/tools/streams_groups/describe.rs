@@ -3,7 +3,8 @@
 use crate::tools::ended::Ended;
 use crate::tools::group_offsets::error;
 use crate::tools::options::Options;
-use crate::tools::streams_groups::{DESCRIBE_CALL, described, meant, subtopologies, thrown, widest, wrapped};
+use crate::tools::streams_groups::{DESCRIBE_CALL, TOOL, described, subtopologies, thrown, wrapped};
+use crate::tools::table::widest;
 use crate::tools::{java_order, say};
 use ottla_remote::client::coordinators::Coordinated;
 use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Offsets are printed unless `--members` or `--state` is given. A group without members has only a state.
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     let verbose = options.has("verbose");
-    for id in meant(client, options).await? {
+    for id in TOOL.meant(client, options).await? {
         let group = described(client, &id).await.map_err(thrown)?;
         if options.has("state") {
             show_state(client, &group, verbose).await?;

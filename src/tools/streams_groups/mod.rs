@@ -11,40 +11,31 @@ mod reset;
 
 use crate::tools::ended::Ended;
 use crate::tools::group_offsets::{OffsetsError, error};
+use crate::tools::group_tool::GroupTool;
 use crate::tools::options::Options;
-use crate::tools::{admin, complain, java_order, missing_config, say, thrown};
+use crate::tools::thrown;
 use ottla_remote::client::coordinators::Coordinated;
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use ottla_remote::client::{Client, offsets};
-use ottla_schema::list_groups_response::ListedGroup;
 use ottla_schema::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_schema::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse, Subtopology};
 use std::fmt::Display;
-use std::time::Duration;
 
-/// States that a streams group may be in.
-const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
+const TOOL: GroupTool = GroupTool {
+    group_type: "Streams",
+    states: &["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"],
+    failed,
+};
 /// The name of Kafka's admin call, for error messages.
 const DESCRIBE_CALL: &str = "describeStreamsGroups";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     let options = Options::parse(include_str!("../help/streams-groups.txt"), &arguments)?;
     arguments::check(&options)?;
-    if let Some(file) = missing_config(&options)? {
-        return Err(failed(format_args!("java.nio.file.NoSuchFileException: {file}")));
-    }
-    let mut client = admin(&options).map_err(|ended| {
-        let text = ended.into_text();
-        let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
-        complain(reason);
-        failed(text)
-    })?;
-    let timeout = options.parsed("timeout");
-    let timeout = timeout.map_err(|ended| options.usage(ended.into_text()))?;
-    client.set_patience(Duration::from_millis(timeout.unwrap_or(30_000)));
+    let mut client = TOOL.connect(&options)?;
     if options.has("list") {
-        list(&mut client, &options).await
+        TOOL.list(&mut client, &options).await
     } else if options.has("describe") {
         describe::run(&mut client, &options).await
     } else if options.has("reset-offsets") {
@@ -75,64 +66,6 @@ fn thrown(failure: Failure) -> Ended {
 /// For failures that Kafka's tool prints as the cause of an `ExecutionException`.
 fn wrapped(failure: Failure) -> Ended {
     failed(thrown::wrapped(&failure))
-}
-
-/// Prints the ids of the streams groups. `--state` adds a column, and also filters if it has a value.
-async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
-    if !options.has("state") {
-        let groups = streams_groups(client, &[]).await.map_err(wrapped)?;
-        groups.iter().for_each(|group| say(&group.group_id));
-        return Ok(());
-    }
-    let list = options.text("state")?.unwrap_or_default();
-    let find = |name: &str| STATES.into_iter().find(|state| state.eq_ignore_ascii_case(name.trim()));
-    let states: Option<Vec<&str>> = list.split_terminator(',').map(find).collect();
-    let states = states.ok_or_else(|| {
-        let valid = STATES.join(", ");
-        options.usage(format_args!("Invalid state list '{list}'. Valid states are: {valid}"))
-    })?;
-    let groups = streams_groups(client, &states).await.map_err(thrown)?;
-    let width = widest(groups.iter().map(|group| group.group_id.as_str()));
-    say(format_args!("{:<width$} STATE", "GROUP"));
-    for group in &groups {
-        say(format_args!(
-            "{:<width$} {}",
-            group.group_id.as_str(),
-            group.group_state
-        ));
-    }
-    Ok(())
-}
-
-/// The width of a column with these values.
-fn widest<'a>(values: impl IntoIterator<Item = &'a str>) -> usize {
-    let widths = values.into_iter().map(|value| value.chars().count());
-    widths.max().unwrap_or(0).max(15)
-}
-
-/// Fetches the streams groups, in the order in which Kafka's client returns them.
-async fn streams_groups(client: &mut Client, states: &[&str]) -> Result<Vec<ListedGroup>, Failure> {
-    let mut groups: Vec<ListedGroup> = client.groups(states, &["Streams"]).await?.into_values().collect();
-    java_order::sort(&mut groups, java_order::USUAL_ROOM, |group| &group.group_id);
-    Ok(groups)
-}
-
-/// Returns the groups that `--group` or `--all-groups` selects.
-async fn meant(client: &mut Client, options: &Options) -> Result<Vec<String>, Ended> {
-    if !options.has("all-groups") {
-        return Ok(options.texts("group").into_iter().map(str::to_owned).collect());
-    }
-    let groups = streams_groups(client, &[]).await.map_err(wrapped)?;
-    Ok(groups.into_iter().map(|group| group.group_id.into()).collect())
-}
-
-/// Like `meant`, but each group once, and in the order of a Java hash map.
-async fn each_meant(client: &mut Client, options: &Options) -> Result<Vec<String>, Ended> {
-    let mut groups = meant(client, options).await?;
-    groups.sort_unstable();
-    groups.dedup();
-    java_order::sort(&mut groups, java_order::USUAL_ROOM, |id| id);
-    Ok(groups)
 }
 
 async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Failure> {

@@ -5,7 +5,7 @@ use crate::tools::ended::Ended;
 use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, target};
 use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::options::Options;
-use crate::tools::streams_groups::{described, each_meant, ended, failed, input_partitions, internal_topics, wrapped};
+use crate::tools::streams_groups::{TOOL, described, ended, failed, input_partitions, internal_topics, wrapped};
 use crate::tools::{java_order, say, thrown};
 use ottla_base::types::ErrorCode;
 use ottla_remote::client::partitions::TopicPartition;
@@ -18,7 +18,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
         OffsetsError::Usage(ended) => ended,
     })?;
     let mut reset = Vec::new();
-    for id in each_meant(client, options).await? {
+    for id in TOOL.each_meant(client, options).await? {
         let offsets = match described(client, &id).await {
             Ok(group) if ["Empty", "Dead"].contains(&group.group_state.as_str()) => {
                 let offsets = reset_group(client, options, &id, numbers).await?;
