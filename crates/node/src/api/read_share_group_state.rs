@@ -6,7 +6,9 @@ use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::share::{ShareError, ShareState, StateOperation, state_batches};
 use ottla_schema::read_share_group_state_request::ReadShareGroupStateRequest;
-use ottla_schema::read_share_group_state_response::{PartitionResult, ReadShareGroupStateResponse, ReadStateResult};
+use ottla_schema::read_share_group_state_response::{
+    PartitionResult, ReadShareGroupStateResponse, ReadStateResult, StateBatch,
+};
 
 pub async fn handle(
     cx: &Context,
@@ -25,7 +27,10 @@ pub async fn handle(
             partitions.push(PartitionResult {
                 partition: wanted.partition,
                 error_code,
-                error_message,state_epoch: state.state_epoch, start_offset: state.start_offset, state_batches: state_batches!(state.batches => ottla_schema::read_share_group_state_response::StateBatch),
+                error_message,
+                state_epoch: state.state_epoch,
+                start_offset: state.start_offset,
+                state_batches: state_batches!(state.batches => StateBatch),
             });
         }
         results.push(ReadStateResult { topic_id, partitions });
