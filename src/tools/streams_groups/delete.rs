@@ -1,4 +1,5 @@
-//! `kafka-streams-groups --delete` and `--delete-offsets`: delete groups with their internal topics, or committed offsets.
+//! `kafka-streams-groups --delete` and `--delete-offsets`: delete groups with their internal topics, or committed
+//! offsets.
 
 use crate::tools::ended::Ended;
 use crate::tools::group_offsets::delete::Outcomes;

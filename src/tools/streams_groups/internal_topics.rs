@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 const ENDINGS: &str = "-(changelog|repartition|subscription-(registration|response)-topic|\
                        KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
 
-/// The internal topics that are safe to delete. A source topic may serve as a changelog, and is left out. So is a topic whose
-/// name does not show that it belongs to the application; that is printed as an error.
+/// The internal topics that are safe to delete. A source topic may serve as a changelog, and is left out. So is a topic
+/// whose name does not show that it belongs to the application; that is printed as an error.
 pub fn of(group: &DescribedGroup) -> BTreeSet<String> {
     let (id, endings) = (&group.group_id, Regex::new(ENDINGS));
     let topics = subtopologies(group).flat_map(|subtopology| {

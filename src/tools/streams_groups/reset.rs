@@ -1,5 +1,5 @@
-//! `kafka-streams-groups --reset-offsets`: changes the committed offsets of input topics, and may delete internal topics, so
-//! that an application begins again without its state. Groups with members are refused.
+//! `kafka-streams-groups --reset-offsets`: changes the committed offsets of input topics, and may delete internal
+//! topics, so that an application begins again without its state. Groups with members are refused.
 
 use crate::tools::ended::Ended;
 use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, target};

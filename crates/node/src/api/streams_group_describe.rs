@@ -1,4 +1,5 @@
-//! StreamsGroupDescribe (key 89, v0): describes streams groups, with their topology and the tasks of each member (KIP-1071).
+//! StreamsGroupDescribe (key 89, v0): describes streams groups, with their topology and the tasks of each member
+//! (KIP-1071).
 
 use crate::handling::once::each_once;
 use crate::services::{Coordination, Metadata, only};

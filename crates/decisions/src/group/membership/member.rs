@@ -6,8 +6,8 @@ use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use std::sync::Arc;
 
-/// A member with what it has reported (`Info`) and the partitions or tasks that it has (`Held`). The two parts are stored
-/// in separate records, and are shared so that a clone is cheap.
+/// A member with what it has reported (`Info`) and the partitions or tasks that it has (`Held`). The two parts are
+/// stored in separate records, and are shared so that a clone is cheap.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member<Info, Held> {
     pub id: CompactString,
@@ -23,9 +23,9 @@ pub struct Standing<Held> {
     /// The epoch before the last step. A member that has missed a response may still send it.
     pub previous_epoch: i32,
     pub state: MemberState,
-    /// What the member may work on.
+    /// The partitions or tasks that the member may work on.
     pub assigned: Held,
-    /// What the member must revoke before it moves to the next epoch.
+    /// Those that the member must revoke before it moves to the next epoch.
     pub revoking: Held,
 }
 
@@ -92,8 +92,8 @@ impl<Info, Held> Member<Info, Held> {
 }
 
 impl<Held> Standing<Held> {
-    /// Checks the epoch in a heartbeat. A member that missed the response with its new epoch may still send the previous
-    /// one, if it owns nothing outside of its assignment. `kind` is the group type for the error message.
+    /// Checks the epoch in a heartbeat. A member that missed the response with its new epoch may still send the
+    /// previous one, if it owns nothing outside of its assignment. `kind` is the group type for the error message.
     pub fn check_epoch(&self, kind: &str, said: i32, owns_only: impl FnOnce(&Held) -> bool) -> Result<(), Refusal> {
         let known = self.epoch;
         if said == JOIN || said == known || said < known && said == self.previous_epoch && owns_only(&self.assigned) {

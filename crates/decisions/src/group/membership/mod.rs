@@ -1,7 +1,7 @@
-//! What consumer groups (KIP-848), share groups (KIP-932) and streams groups (KIP-1071) have in common.
+//! The common parts of consumer groups (KIP-848), share groups (KIP-932) and streams groups (KIP-1071).
 //!
-//! In all three, members send heartbeats, and the coordinator computes the assignment. A change that needs a new assignment
-//! increases the group epoch. The target assignment follows with that epoch, and then each member.
+//! In all three, members send heartbeats, and the coordinator computes the assignment. A change that needs a new
+//! assignment increases the group epoch. The target assignment follows with that epoch, and then each member.
 //!
 //! The records, the assignors, and what is assigned differ. They are in the folder of each group type.
 
@@ -92,8 +92,8 @@ pub fn is_blank(text: &str) -> bool {
     text.chars().all(|letter| letter <= ' ')
 }
 
-/// Takes as many records as fit into `room` bytes, but at least one. Also returns whether those were all. The targets of a
-/// large group need several batches.
+/// Takes as many records as fit into `room` bytes, but at least one. Also returns whether those were all. The targets
+/// of a large group need several batches.
 pub fn first_batch(records: impl Iterator<Item = Record>, mut room: usize) -> (Vec<Record>, bool) {
     let mut batch = Vec::new();
     for record in records {

@@ -1,6 +1,7 @@
 //! Applies records to a streams group, both after they are written and when the log is loaded.
 //!
-//! In a compacted log, a tombstone may appear without the record that it deletes, and the tasks of a member before the member.
+//! In a compacted log, a tombstone may appear without the record that it deletes, and the tasks of a member before the
+//! member.
 
 use crate::group::Groups;
 use crate::group::groups::Group;

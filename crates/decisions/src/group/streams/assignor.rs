@@ -1,8 +1,9 @@
 //! The sticky assignor: spreads tasks evenly over the members, and moves as few of them as possible.
 //!
-//! Moving a task is expensive, because its new member has to restore the state from the changelog. So a task stays where it
-//! is, or goes to a member that has a standby replica, unless that member has its share already. The rest go to the members
-//! with the fewest tasks. Standby replicas are placed afterwards in the same way. A process never gets a task twice.
+//! Moving a task is expensive, because its new member has to restore the state from the changelog. So a task stays
+//! where it is, or goes to a member that has a standby replica, unless that member has its share already. The rest go
+//! to the members with the fewest tasks. Standby replicas are placed afterwards in the same way. A process never gets a
+//! task twice.
 
 use crate::group::streams::layout::Layout;
 use crate::group::streams::tasks::{Role, Task, TaskId, Tasks};
@@ -119,8 +120,8 @@ struct Process {
 }
 
 impl Process {
-    /// The load of its least loaded member, and then its average load in thousandths. The second number spreads a few tasks
-    /// over the processes, instead of filling the threads of the first one.
+    /// The load of its least loaded member, and then its average load in thousandths. The second number spreads a few
+    /// tasks over the processes, instead of filling the threads of the first one.
     fn rank(&self) -> (usize, usize) {
         let least = self.members.first().map_or(0, |(load, _)| *load);
         (least, self.tasks * 1000 / self.members.len().max(1))

@@ -7,8 +7,8 @@ use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId};
 
 impl StreamsGroup {
-    /// A member that has not received its new epoch yet may commit for the active tasks that it has had since the epoch that it
-    /// knows (KIP-1251). One partition that is refused refuses the whole commit.
+    /// A member that has not received its new epoch yet may commit for the active tasks that it has had since the epoch
+    /// that it knows (KIP-1251). One partition that is refused refuses the whole commit.
     pub(in crate::group) fn check_commit<'a>(
         &self,
         committer: &Committer<'_>,

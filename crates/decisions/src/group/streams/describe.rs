@@ -85,7 +85,8 @@ fn assignment(tasks: Vec<&Task>) -> Assignment {
     }
 }
 
-/// With a layout, internal topics are shown with their partition counts. Without one, they are shown as the member sent them.
+/// With a layout, internal topics are shown with their partition counts. Without one, they are shown as the member sent
+/// them.
 fn topology(topology: &Topology, layout: Option<&Layout>) -> described::Topology {
     let sorted = |names: &[CompactString]| {
         let mut names = names.to_vec();

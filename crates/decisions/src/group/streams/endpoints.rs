@@ -1,5 +1,5 @@
-//! Tells members which endpoint serves which partitions. With that, an instance of the application passes an interactive
-//! query on to the instance that has the state.
+//! Tells members which endpoint serves which partitions. With that, an instance of the application passes an
+//! interactive query on to the instance that has the state.
 
 use crate::group::streams::tasks::{Role, list};
 use crate::group::streams::topology::{Topology, inputs};
@@ -8,7 +8,8 @@ use crate::metadata::Image;
 use ottla_schema::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
 
 impl StreamsGroup {
-    /// One entry for each member that has an endpoint. `speaker` is the member whose heartbeat the group has not stored yet.
+    /// One entry for each member that has an endpoint. `speaker` is the member whose heartbeat the group has not stored
+    /// yet.
     pub(super) fn endpoints(&self, topology: &Topology, image: &Image, speaker: &Member) -> Vec<EndpointToPartitions> {
         let others = self
             .membership
@@ -30,7 +31,8 @@ impl StreamsGroup {
     }
 }
 
-/// The partitions that the member's tasks in this role read. A topic may have fewer partitions than its subtopology has tasks.
+/// The partitions that the member's tasks in this role read. A topic may have fewer partitions than its subtopology has
+/// tasks.
 fn partitions(member: &Member, role: Role, topology: &Topology, image: &Image) -> Vec<TopicPartition> {
     let mut read = Vec::new();
     for (id, tasks) in list(member.standing.assigned.keys(), role, |id, tasks| (id, tasks)) {

@@ -36,7 +36,7 @@ pub struct StreamsHeartbeat {
     pub to_create: Arc<[CreatableTopic]>,
 }
 
-/// What a heartbeat is going to change.
+/// The changes of a heartbeat, before its records are accepted.
 struct Plan {
     records: Vec<Record>,
     /// The member with its new metadata. In the end it also has its new tasks.
@@ -159,7 +159,8 @@ impl StreamsGroup {
         Ok(plan)
     }
 
-    /// Returns the group's topology, which the first member sets. Later ones must have the same topology, or an older epoch.
+    /// Returns the group's topology, which the first member sets. Later ones must have the same topology, or an older
+    /// epoch.
     fn agree_on_topology(&self, request: &StreamsRequest, records: &mut Vec<Record>) -> Result<Arc<Topology>, Refusal> {
         match (&self.topology, &request.topology) {
             (Some(known), Some((brought, _))) if brought.epoch >= known.epoch && brought != known => Err(Refusal::new(
@@ -196,15 +197,16 @@ impl StreamsGroup {
         Ok((metadata_hash, layout?))
     }
 
-    /// The layout that belongs to the group epoch, if a heartbeat has computed it since the topology was stored or loaded.
+    /// The layout that belongs to the group epoch, if a heartbeat has computed it since the topology was stored or
+    /// loaded.
     pub(super) fn known_layout(&self) -> Option<&Arc<Layout>> {
         let cached = self.soft.layout.as_ref();
         let cached = cached.filter(|cached| cached.metadata_hash == self.membership.metadata_hash)?;
         cached.layout.as_ref().ok()
     }
 
-    /// Whether this heartbeat starts the initial rebalance delay. The delay lets the threads of an application join before
-    /// any of them begins to restore state that it would have to give up again.
+    /// Whether this heartbeat starts the initial rebalance delay. The delay lets the threads of an application join
+    /// before any of them begins to restore state that it would have to give up again.
     fn begins_delay(&self, settings: &Settings) -> bool {
         self.is_empty() && !self.soft.is_delayed && settings.initial_delay_ms > 0
     }

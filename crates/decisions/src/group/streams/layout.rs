@@ -4,7 +4,8 @@
 //! - A repartition topic without a fixed count gets as many partitions as the largest input of the subtopology that
 //!   writes it.
 //! - The topics of a copartition group are joined by key, so they must have equal counts. Repartition topics adapt.
-//! - A subtopology has as many tasks as its largest input has partitions, and its changelogs have one partition per task.
+//! - A subtopology has as many tasks as its largest input has partitions, and its changelogs have one partition per
+//!   task.
 //!
 //! The counts must be the same as in Kafka, because a group may move between the two after its topics were created.
 
@@ -20,7 +21,8 @@ use ottla_schema::streams_group_topology_value::{Subtopology, TopicInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum number of tasks. It limits the work of one heartbeat, and a member's record with all of them fits into a batch.
+/// Maximum number of tasks. It limits the work of one heartbeat, and a member's record with all of them fits into a
+/// batch.
 const MOST_TASKS: i64 = 50_000;
 /// Maximum number of tasks if each counts once per topic that it reads. It limits the list of endpoints in a response.
 const MOST_INPUTS: i64 = 250_000;
@@ -58,7 +60,8 @@ enum Failure {
 impl Layout {
     pub fn of(topology: &Topology, image: &Image) -> Result<Layout, Refusal> {
         let mut subtopologies: Vec<_> = topology.subtopologies.values().collect();
-        // The order matters if a subtopology is looked at before all its inputs have a count. Kafka uses that of a hash map.
+        // The order matters if a subtopology is looked at before all its inputs have a count. Kafka uses that of a hash
+        // map.
         let count = subtopologies.len();
         subtopologies.sort_by_key(|subtopology| hash::bucket(&subtopology.subtopology_id, count));
         let counting = Counting {
@@ -137,8 +140,8 @@ impl<'a> Counting<'a> {
 
     /// Passes counts from the inputs of each subtopology to the repartition topics that it writes.
     ///
-    /// The result is that of going over all subtopologies in rounds until nothing changes. But a subtopology is visited only
-    /// after an input has got its count, because a long chain could need as many rounds as it has links.
+    /// The result is that of going over all subtopologies in rounds until nothing changes. But a subtopology is visited
+    /// only after an input has got its count, because a long chain could need as many rounds as it has links.
     fn count_repartition_topics(&mut self) -> Result<(), Failure> {
         let fixed = self.repartition_topics().filter(|topic| topic.partitions != 0);
         let mut decided: BTreeMap<&str, i32> = fixed.map(|topic| (topic.name.as_str(), topic.partitions)).collect();
@@ -285,8 +288,8 @@ impl<'a> Counting<'a> {
     }
 }
 
-/// The count for all topics of a copartition group: that of its source topics, or else the fixed one, or else the largest.
-/// `None` for a group without topics.
+/// The count for all topics of a copartition group: that of its source topics, or else the fixed one, or else the
+/// largest. `None` for a group without topics.
 fn common_count(
     sources: &BTreeMap<&str, i32>,
     internal: &BTreeMap<&str, i32>,

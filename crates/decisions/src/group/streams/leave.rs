@@ -12,8 +12,8 @@ use std::sync::Arc;
 impl StreamsGroup {
     pub(super) fn leave(&mut self, turn: &mut Turn<'_>, request: &StreamsRequest) -> Result<StreamsHeartbeat, Refusal> {
         let id = &request.fields.member_id;
-        // The request counts even if the member was removed already, as in Kafka. A fatal error may well have made it miss
-        // its heartbeats.
+        // The request counts even if the member was removed already, as in Kafka. A fatal error may well have made it
+        // miss its heartbeats.
         if request.fields.shutdown_application && !self.is_empty() {
             self.soft.shutdown_by.get_or_insert_with(|| id.clone());
         }
@@ -65,8 +65,8 @@ impl StreamsGroup {
         Ok(())
     }
 
-    /// Starts the timers of a group that was just loaded. The log does not say since when a member is revoking tasks, so it
-    /// gets a full rebalance timeout again.
+    /// Starts the timers of a group that was just loaded. The log does not say since when a member is revoking tasks,
+    /// so it gets a full rebalance timeout again.
     pub(in crate::group) fn resume(&mut self, turn: &mut Turn<'_>) {
         if self.is_empty() {
             return;

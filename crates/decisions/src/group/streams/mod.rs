@@ -1,8 +1,8 @@
 //! A streams group (KIP-1071): the threads of one Kafka Streams application, and the tasks that each of them runs.
 //!
-//! The first member brings the application's topology. Its subtopologies read topics, and each has one task per partition.
-//! Tasks are assigned once all topics exist with matching partition counts. As in a consumer group, members reach their
-//! targets in steps, and a task is assigned only after its last owner has revoked it.
+//! The first member brings the application's topology. Its subtopologies read topics, and each has one task per
+//! partition. Tasks are assigned once all topics exist with matching partition counts. As in a consumer group, members
+//! reach their targets in steps, and a task is assigned only after its last owner has revoked it.
 //!
 //! Begin with `heartbeat.rs`. `request.rs` validates what it gets, `layout.rs` matches the topology with the cluster's
 //! topics, `target.rs` and `assignor.rs` compute the target assignment, and `reconcile.rs` moves one member towards it.
@@ -69,8 +69,8 @@ pub enum StreamsTimer {
 pub struct StreamsGroup {
     id: CompactString,
     membership: Membership<Member, Arc<Tasks>>,
-    /// The latest record with the group epoch. It also says which topology epoch was ready, and with which configs tasks
-    /// are assigned. Its fields from Kafka 4.4 are written back unchanged.
+    /// The latest record with the group epoch. It also says which topology epoch was ready, and with which configs
+    /// tasks are assigned. Its fields from Kafka 4.4 are written back unchanged.
     metadata: StreamsGroupMetadataValue,
     /// `None` only if the log is incomplete.
     topology: Option<Arc<Topology>>,

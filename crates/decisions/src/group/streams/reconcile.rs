@@ -1,8 +1,8 @@
 //! How a member gets from its current tasks to its target.
 //!
-//! The member first revokes the tasks that it must give up, and keeps its epoch until then. Then it moves to the new epoch and
-//! gets the tasks that are free. An active task is free if no member has it active. In any role, a task is not free while the
-//! member's own process has it, because the threads of a process share the task's state directory.
+//! The member first revokes the tasks that it must give up, and keeps its epoch until then. Then it moves to the new
+//! epoch and gets the tasks that are free. An active task is free if no member has it active. In any role, a task is
+//! not free while the member's own process has it, because the threads of a process share the task's state directory.
 
 use crate::group::membership::{MemberState, Refusal};
 use crate::group::sorted::SortedMap;
@@ -16,7 +16,8 @@ use std::sync::Arc;
 pub struct Holders(SortedMap<TaskId, Vec<(Role, Arc<str>)>>);
 
 impl Holders {
-    /// Replaces the tasks of a member. While a compacted log is loaded, a task may have several active members for a moment.
+    /// Replaces the tasks of a member. While a compacted log is loaded, a task may have several active members for a
+    /// moment.
     pub fn moved(&mut self, member: &str, before: &CurrentTasks, now: &CurrentTasks) {
         for task in before.assigned.keys().chain(before.revoking.keys()) {
             let Some(holders) = self.0.get_mut(&task.id) else {

@@ -14,8 +14,8 @@ use ottla_schema::streams_group_topology_value::{StreamsGroupTopologyValue, Subt
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum length of the id of a member, a process or a subtopology, and of an endpoint's host. The coordinator compares
-/// ids for each task, and sends each host to every member.
+/// Maximum length of the id of a member, a process or a subtopology, and of an endpoint's host. The coordinator
+/// compares ids for each task, and sends each host to every member.
 const LONGEST_ID: usize = 255;
 
 /// A heartbeat that has passed validation.
@@ -27,8 +27,8 @@ pub struct StreamsRequest {
 }
 
 impl StreamsRequest {
-    /// Maximum size of a request in bytes. It limits the coordinator's work for one heartbeat. A larger topology would not fit
-    /// into a batch of `__consumer_offsets` with the default configuration.
+    /// Maximum size of a request in bytes. It limits the coordinator's work for one heartbeat. A larger topology would
+    /// not fit into a batch of `__consumer_offsets` with the default configuration.
     pub const LARGEST: usize = 1 << 20;
 
     pub fn new(mut request: Request) -> Result<StreamsRequest, Refusal> {
@@ -178,8 +178,8 @@ fn check_lengths(request: &Request) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Except for the first rule of `check_subtopology`, Kafka fails on these topologies with UNKNOWN_SERVER_ERROR. They must
-/// not reach the log, because Kafka could not use the group afterwards.
+/// Except for the first rule of `check_subtopology`, Kafka fails on these topologies with UNKNOWN_SERVER_ERROR. They
+/// must not reach the log, because Kafka could not use the group afterwards.
 fn check_topology(topology: &StreamsGroupTopologyValue) -> Result<(), Refusal> {
     topology.subtopologies.iter().try_for_each(check_subtopology)?;
     if topology.epoch < 0 {

@@ -1,5 +1,5 @@
-//! Target assignments: computed when the group epoch has increased, but not during the initial rebalance delay, and not more
-//! often than `streams.assignment.interval.ms` allows.
+//! Target assignments: computed when the group epoch has increased, but not during the initial rebalance delay, and not
+//! more often than `streams.assignment.interval.ms` allows.
 //!
 //! A small group gets its new target within the heartbeat that finds it due. For a large one, that heartbeat starts a
 //! background task, and members learn of the result with later heartbeats.
@@ -17,8 +17,8 @@ use ottla_base::types::Timestamp;
 use std::sync::Arc;
 use tracing::warn;
 
-/// Maximum number of members and copies of tasks that a heartbeat assigns itself. A member counts as `MEMBER_WEIGHT` tasks,
-/// because each one needs a record in the heartbeat's batch.
+/// Maximum number of members and copies of tasks that a heartbeat assigns itself. A member counts as `MEMBER_WEIGHT`
+/// tasks, because each one needs a record in the heartbeat's batch.
 const MOST_AT_ONCE: usize = 5_000;
 const MEMBER_WEIGHT: usize = 10;
 
@@ -112,8 +112,9 @@ impl StreamsGroup {
 
     /// Writes one batch of the targets from a background task. If there are more, they come back with another command.
     pub(super) fn store_targets(&mut self, turn: &mut Turn<'_>, mut targets: StreamsTargets) {
-        // A group that has not asked for them was deleted and created again meanwhile.
-        if !std::mem::take(&mut self.soft.is_assigning) || targets.epoch <= self.membership.target_epoch {
+        // The targets may belong to an earlier group with this id, which was deleted meanwhile.
+        let is_awaited = std::mem::take(&mut self.soft.is_assigning) && targets.epoch <= self.membership.epoch;
+        if !is_awaited || targets.epoch <= self.membership.target_epoch {
             return;
         }
         targets

@@ -5,14 +5,15 @@ use compact_str::CompactString;
 use ottla_base::types::PartitionId;
 use std::sync::Arc;
 
-/// What a member does with a task.
+/// The role in which a member has a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// It processes the records. Only one member at a time does so.
     Active,
     /// It keeps a copy of the task's state, to take over quickly.
     Standby,
-    /// It builds such a copy before the task moves to it. No assignor gives this role yet, but records have room for it.
+    /// It builds such a copy before the task moves to it. No assignor gives this role yet, but records have room for
+    /// it.
     Warmup,
 }
 

@@ -124,7 +124,7 @@ impl Story {
         let known: BTreeSet<CompactString> = match self.driver.machine.groups.get("g") {
             Some(Group::Classic(group)) => group.members().map(|member| member.id.clone()).collect(),
             Some(Group::Consumer(group)) => group.members().map(|member| member.id.clone()).collect(),
-            Some(Group::Share(_)) | None => BTreeSet::new(),
+            Some(Group::Share(_) | Group::Streams(_)) | None => BTreeSet::new(),
         };
         for peer in self.peers.iter_mut().filter(|peer| !known.contains(&peer.id)) {
             peer.reads.clear();

@@ -7,8 +7,7 @@ mod random;
 mod records;
 mod topologies;
 
-use crate::group::groups::Group;
-use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsStatus};
+use crate::group::streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};
 use crate::group::testing::{Driver, client};
 use crate::group::{Command, Refusal, Reply};
 use crate::metadata::testing::Cluster;
@@ -82,13 +81,6 @@ impl World {
 
     fn state(&mut self) -> String {
         self.describe().unwrap().group_state.into()
-    }
-
-    fn group(&self) -> &StreamsGroup {
-        match self.driver.machine.groups.get("g") {
-            Some(Group::Streams(group)) => group,
-            _ => panic!("there is no streams group"),
-        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::controller::Random;
+use crate::group::groups::Group;
 use std::collections::BTreeSet;
 
 const PARTITIONS: usize = 5;

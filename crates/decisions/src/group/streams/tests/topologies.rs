@@ -20,7 +20,7 @@ fn joining(mut subtopology: Subtopology) -> Subtopology {
     subtopology
 }
 
-/// What the first member of a group learns: the topics to create, or else its status, or else its error.
+/// The answer to the first member of a group: the topics to create, or else its status, or else its error.
 fn verdict(subtopologies: Vec<Subtopology>) -> String {
     let outcome = match World::new(&[("two", 2), ("five", 5)]).outcome(join("a", subtopologies)) {
         Ok(outcome) => outcome,
