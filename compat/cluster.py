@@ -4,8 +4,6 @@ import base64, json, os, pathlib, shutil, signal, subprocess, tempfile
 from node import KAFKA, TOOLBOX, Link, check, free_ports, wait
 
 CONTROLLER = 100
-# Features that Ottla's brokers do not support yet. They must be disabled before such a broker can join.
-NOT_SERVED = ["share.version=0", "streams.version=0"]
 
 
 class Process:
@@ -29,8 +27,7 @@ class Process:
         release = self.cluster.release[:3] if self.cluster.release else "4.3"
         options += ["--release-version", release]
         if self.role == "controller":
-            known = NOT_SERVED[: {"3.9": 0, "4.0": 0, "4.1": 1}.get(release, 2)]
-            options += [word for feature in [*known, *self.cluster.features] for word in ("--feature", feature)]
+            options += [word for feature in self.cluster.features for word in ("--feature", feature)]
         done = subprocess.run([self.cluster.ottla, "storage", "format", "-t", self.cluster.id, "-c", self.file, *options],
                               capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr

@@ -246,7 +246,7 @@ class Node:
                 for topic in sorted(topics) if not topic.startswith("__")}
 
     def picture(self):
-        """The records and the output of Kafka's tools, without what may differ: epochs, lags and unsupported features."""
+        """The records and the output of Kafka's tools, without what may differ: epochs and lags."""
         tools = ["topics --bootstrap-server BROKER --describe", "get-offsets --bootstrap-server BROKER --time -1",
                  "get-offsets --bootstrap-server BROKER --time -2", "get-offsets --bootstrap-server BROKER --time -3",
                  "features --bootstrap-server BROKER describe", "metadata-quorum --bootstrap-server BROKER describe --status",
@@ -258,8 +258,12 @@ class Node:
                   ("topics", "topics --entity-name codecs --all", "brokers", "brokers --entity-name 1 --all", "users", "clients")]
         if self.release:  # Releases know different configs.
             tools = [call for call in tools if not call.endswith("--all")]
-        seen = dict(zip(tools, map(normal, self.tools(*tools)))) | {f"records of {t}": r for t, r in self.records().items()}
+        seen = dict(zip(tools, map(self.comparable, self.tools(*tools)))) | {f"records of {t}": r for t, r in self.records().items()}
         return seen
+
+    def comparable(self, text):
+        """Like `normal`. Kafka 4.4 also has a level of share.version that Ottla lacks."""
+        return [line for line in normal(text) if not (self.release and "Feature: share.version" in line)]
 
     def same(self, before, step, but=()):
         """Compares everything with the state before a hand-over, with a separate check for each part."""
@@ -313,6 +317,6 @@ def normal(text):
         if line.startswith("{"):
             for at in json.loads(line)["brokers"]:
                 lines += sorted(json.dumps(part, sort_keys=True) for folder in at["logDirs"] for part in folder["partitions"])
-        elif not re.match(r"\[[-\d]+ [:,\d]+\] WARN \[AdminClient|Feature: (share|streams)\.version|\d+ .*(Leader|Observer)|(LeaderEpoch|HighWatermark|MaxFollower\w+): ", line):
+        elif not re.match(r"\[[-\d]+ [:,\d]+\] WARN \[AdminClient|\d+ .*(Leader|Observer)|(LeaderEpoch|HighWatermark|MaxFollower\w+): ", line):
             lines.append(re.sub(r"\s+Epoch: \d+", "", without_latest_level(line)))
     return sorted(lines)

@@ -5,9 +5,10 @@ use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// APIs of streams groups, which the broker does not serve yet, and of share groups, which it leaves switched off.
-const KEYS_TO_COME: &[i64] = &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93];
-const FEATURES_TO_COME: &[&str] = &["share.version", "streams.version"];
+/// The API that Kafka 4.4 has added for streams groups. The broker does not serve it.
+const UPDATE_TOPOLOGY_DESCRIPTION: i64 = 93;
+/// StreamsGroupHeartbeat and StreamsGroupDescribe. The broker does not serve the version that Kafka 4.4 has added.
+const STREAMS_KEYS: [i64; 2] = [88, 89];
 /// API keys with the version that Kafka 4.4 has added.
 const ADDED_VERSIONS: &[(i64, i64)] = &[(18, 5), (28, 6), (42, 3)];
 const UNREGISTER_CONTROLLER: i64 = 94;
@@ -38,8 +39,11 @@ pub fn without_additions(message: &str, version: i16, answer: &mut Value) {
             *field = json!(old);
         }
     };
-    if message != "ApiVersions" || version == 5 {
+    if message != "ApiVersions" {
         return;
+    }
+    if version == 5 {
+        return without_unserved(answer);
     }
     if let Some(Value::Array(keys)) = answer.get_mut("api_keys") {
         keys.retain(|row| row["api_key"] != UNREGISTER_CONTROLLER);
@@ -52,6 +56,27 @@ pub fn without_additions(message: &str, version: i16, answer: &mut Value) {
     if let Some(Value::Array(features)) = answer.get_mut("supported_features") {
         for row in features.iter_mut().filter(|row| row["name"] == "metadata.version") {
             lower(&mut row["max_version"], (33, 30));
+        }
+    }
+}
+
+/// Removes those additions of Kafka 4.4 from its ApiVersions response that the broker does not have.
+fn without_unserved(answer: &mut Value) {
+    if let Some(Value::Array(keys)) = answer.get_mut("api_keys") {
+        keys.retain(|row| row["api_key"] != UPDATE_TOPOLOGY_DESCRIPTION);
+        let streams = keys
+            .iter_mut()
+            .filter(|row| STREAMS_KEYS.iter().any(|key| row["api_key"] == *key));
+        streams.for_each(|row| row["max_version"] = json!(0));
+    }
+    // Level 2 is the dead-letter queue.
+    for list in ["supported_features", "finalized_features"] {
+        let rows = answer.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        let fields = rows
+            .filter(|row| row["name"] == "share.version")
+            .filter_map(Value::as_object_mut);
+        for level in fields.flat_map(|row| row.values_mut()).filter(|level| **level == 2) {
+            *level = json!(1);
         }
     }
 }
@@ -91,8 +116,7 @@ impl Rules<'_> {
     }
 
     fn array(&self, name: &str, elements: &[Value]) -> Value {
-        let kept = elements.iter().filter(|element| !is_to_come(name, element));
-        let mut elements: Vec<Value> = kept.map(|element| self.value(name, element)).collect();
+        let mut elements: Vec<Value> = elements.iter().map(|element| self.value(name, element)).collect();
         let ordered = ["records", "synonyms"].contains(&name) || elements.iter().any(|element| !element.is_object());
         if !ordered {
             elements.sort_by_key(Value::to_string);
@@ -178,16 +202,4 @@ fn is_empty(records: &Value) -> bool {
 fn without_limits(text: &str) -> String {
     text.split_once("within [")
         .map_or(text.into(), |(what, _)| format!("{what}within [...]"))
-}
-
-fn is_to_come(array: &str, element: &Value) -> bool {
-    match array {
-        "api_keys" => element["api_key"]
-            .as_i64()
-            .is_some_and(|key| KEYS_TO_COME.contains(&key)),
-        "supported_features" | "finalized_features" => element["name"]
-            .as_str()
-            .is_some_and(|name| FEATURES_TO_COME.contains(&name)),
-        _ => false,
-    }
 }

@@ -113,12 +113,10 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
     format::format_folders(&plan, world, &mut |line| say(line))
 }
 
-/// Reads the release and the feature levels with which a new cluster begins. Unlike in Kafka's tool, some features are
-/// off by default.
+/// Reads the release and the feature levels with which a new cluster begins.
 fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, FormatError> {
     let unstable = config.unstable_feature_versions();
     let release = arguments.text("--release-version");
-    let off = plan::OFF_BY_DEFAULT.map(|name| Ok((name.to_owned(), 0)));
     let given = arguments.texts("--feature").into_iter();
     let given = given.map(|text| feature_levels::name_and_level(text).map_err(FormatError));
     Ok(Wishes {
@@ -126,7 +124,7 @@ fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, Format
             .map(|name| features::release_of_name(name, unstable))
             .transpose()?,
         // A later level replaces an earlier one.
-        levels: off.into_iter().chain(given).collect::<Result<_, _>>()?,
+        levels: given.collect::<Result<_, _>>()?,
         unstable,
         dynamic_quorum: config.voters.is_empty(),
     })

@@ -110,7 +110,7 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
 fn a_formatted_folder_has_unsupported_features_only_on_request() {
     for (options, warns) in [
         ("", false),
-        ("--feature share.version=1", false),
+        ("-r 4.4", false),
         ("-r 4.4 --feature share.version=2", true),
     ] {
         let folder = TestFolder::make();

@@ -151,6 +151,8 @@ fn register(client: &mut Client, change: impl FnOnce(&mut BrokerRegistrationRequ
         ("kraft.version", 0, 1),
         ("eligible.leader.replicas.version", 0, 1),
         ("group.version", 0, 1),
+        ("share.version", 0, 1),
+        ("streams.version", 0, 1),
         ("transaction.version", 0, 2),
     ];
     let mut request = BrokerRegistrationRequest {

@@ -3,7 +3,7 @@
 use crate::support::client::Client;
 use crate::support::cluster::{Cluster, PATIENCE};
 use crate::support::log::batch;
-use crate::support::{Start, TestFolder, tool};
+use crate::support::{Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::Uuid;
 use ottla_schema::alter_share_group_offsets_request as alter;
@@ -106,15 +106,8 @@ impl Consumer {
     }
 }
 
-fn switch_on(port: u16) {
-    let ran = tool::run(&format!(
-        "features --bootstrap-server 127.0.0.1:{port} upgrade --feature share.version=1"
-    ));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-}
-
 /// The broker that coordinates the group.
-fn coordinator(client: &mut Client) -> i32 {
+pub fn coordinator(client: &mut Client) -> i32 {
     let (request, until) = (
         FindCoordinatorRequest {
             key: "g".into(),
@@ -171,7 +164,6 @@ fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
             .start()
     };
     let broker = start();
-    switch_on(broker.port);
     let mut client = Client::connect(broker.address()).unwrap();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
@@ -199,7 +191,6 @@ fn a_reset_takes_effect_although_an_earlier_consumer_is_still_connected() {
     let folder = TestFolder::make();
     let start = Start::on(folder.path()).set("share.coordinator.state.topic.num.partitions", "1");
     let broker = start.start();
-    switch_on(broker.port);
     let mut client = Client::connect(broker.address()).unwrap();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
@@ -224,7 +215,6 @@ fn a_waiting_consumer_gets_the_records_of_one_whose_connection_ends() {
         "share.coordinator.state.topic.num.partitions",
     ];
     let cluster = Cluster::start(&one.map(|key| (key, "1")));
-    switch_on(cluster.broker(1).port);
     cluster.create_topic("__share_group_state", &[1]);
     cluster.create_topic("t", &[2]);
     fill(&mut cluster.client(2));

@@ -32,15 +32,20 @@ pub struct Plan {
     pub ignore_formatted: bool,
 }
 
-/// A new cluster starts without these features, unless `--feature` sets them. Share groups are a preview, and streams
-/// groups are not supported yet.
-pub const OFF_BY_DEFAULT: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
+/// The highest `share.version` that a new cluster gets unless `--feature` sets it. Kafka 4.4 begins with level 2, its
+/// dead-letter queue, which is not served yet.
+const HIGHEST_DEFAULT_SHARE_LEVEL: i16 = 1;
 
 impl Plan {
     /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
     /// voters and no credentials yet.
     pub fn new(config: &BrokerConfig, cluster_id: String, wishes: &Wishes) -> Result<Plan, FormatError> {
-        let (release, levels) = features::decide(wishes)?;
+        let (release, mut levels) = features::decide(wishes)?;
+        if let Some(level) = levels.get_mut(feature::SHARE_VERSION)
+            && !wishes.levels.contains_key(feature::SHARE_VERSION)
+        {
+            *level = HIGHEST_DEFAULT_SHARE_LEVEL.min(*level);
+        }
         let level = |name: &str| levels.get(name).copied().unwrap_or(0);
         let level_record = |name: &str| {
             let record = FeatureLevelRecord {
@@ -77,7 +82,6 @@ impl Plan {
         let wishes = Wishes {
             unstable: config.unstable_feature_versions(),
             dynamic_quorum: config.voters.is_empty(),
-            levels: OFF_BY_DEFAULT.iter().map(|name| ((*name).to_owned(), 0)).collect(),
             ..Wishes::default()
         };
         let mut plan = Plan::new(config, world.fresh_id().to_string(), &wishes)?;
