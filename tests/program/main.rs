@@ -37,6 +37,7 @@ mod replication;
 mod rpk;
 mod share_groups;
 mod start_up;
+mod streams_groups;
 mod throttling;
 mod tls;
 mod tokens;

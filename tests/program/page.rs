@@ -6,6 +6,7 @@ use crate::support::client::Client;
 use crate::support::cluster::PATIENCE;
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder, users};
+use crate::{share_groups, streams_groups};
 use ottla_base::json::Json;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::compress::Compression;
@@ -252,6 +253,25 @@ fn other_web_sites_and_proxies_cannot_make_changes() {
     let mut client = Client::connect(broker.address()).unwrap();
     assert!(client.metadata().unwrap().topics.is_empty());
     assert_eq!(create(&format!("{JSON}Origin: http://localhost:1\r\n")), 200);
+}
+
+#[test]
+fn a_streams_group_is_shown_with_its_members_and_their_partitions() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()).set("group.streams.initial.rebalance.delay.ms", "0"));
+    let mut client = Client::connect(broker.address()).unwrap();
+    fill(&mut client, &["t"]);
+    share_groups::coordinator(&mut client);
+    streams_groups::repeat(
+        &mut client,
+        &streams_groups::join(Vec::new()),
+        streams_groups::has_tasks,
+    );
+    let (_, group) = browser.get("/api/group?group=g");
+    assert!(
+        group.contains("first-thread") && group.contains(r#""assigned":[["t",0]]"#),
+        "{group}"
+    );
 }
 
 #[test]

@@ -21,6 +21,8 @@ use ottla_schema::list_groups_request::ListGroupsRequest;
 use ottla_schema::list_groups_response::{ListGroupsResponse, ListedGroup};
 use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_schema::offset_fetch_response::OffsetFetchResponse;
+use ottla_schema::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_schema::streams_group_describe_response::StreamsGroupDescribeResponse;
 use ottla_schema::wire::Reader;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -139,6 +141,7 @@ async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Of
         if !groups.is_empty() {
             add_offsets(cluster, broker, &mut groups).await;
             add_consumer_members(cluster, broker, &mut groups).await;
+            add_streams_members(cluster, broker, &mut groups).await;
             add_classic_members(cluster, broker, &mut groups).await;
         }
         all.append(&mut groups);
@@ -220,6 +223,48 @@ async fn add_consumer_members(cluster: &mut Cluster, broker: NodeId, groups: &mu
             let assigned = topics.flat_map(|topic| partitions_of(&topic.topic_name, &topic.partitions));
             group.members.push(Member {
                 assigned: assigned.collect(),
+                id: member.member_id,
+                instance: member.instance_id,
+                client: member.client_id,
+                host: member.client_host,
+            });
+        }
+    }
+}
+
+/// Adds the members of streams groups (KIP-1071), with the partitions that their active tasks read.
+async fn add_streams_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let request = StreamsGroupDescribeRequest {
+        group_ids: active(groups, "streams"),
+        ..Default::default()
+    };
+    if request.group_ids.is_empty() {
+        return;
+    }
+    let answer: Option<StreamsGroupDescribeResponse> = cluster.ask(broker, 0, &request).await;
+    for described in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&described.group_id) else {
+            continue;
+        };
+        let subtopologies = described
+            .topology
+            .iter()
+            .flat_map(|topology| topology.subtopologies.iter().flatten());
+        let subtopologies: BTreeMap<_, _> = subtopologies.map(|known| (&known.subtopology_id, known)).collect();
+        for member in described.members {
+            let mut assigned = Vec::new();
+            for tasks in &member.assignment.active_tasks {
+                let topics = subtopologies
+                    .get(&tasks.subtopology_id)
+                    .into_iter()
+                    .flat_map(|subtopology| {
+                        let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
+                        subtopology.source_topics.iter().chain(repartitioned)
+                    });
+                assigned.extend(topics.flat_map(|topic| partitions_of(topic, &tasks.partitions)));
+            }
+            group.members.push(Member {
+                assigned,
                 id: member.member_id,
                 instance: member.instance_id,
                 client: member.client_id,
