@@ -7,7 +7,7 @@ import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.kstream.*;
 import org.apache.kafka.streams.state.Stores;
 
-/** Counts the words of `text` into `counts`: kafka app WordCount.java BROKER NAME STATE-FOLDER GUARANTEE. Ends when its standard input closes. */
+/** Counts the words of `text` into `counts`: kafka app WordCount.java BROKER NAME STATE-FOLDER GUARANTEE PROTOCOL. Ends when its standard input closes. */
 public class WordCount {
     public static void main(String[] arguments) throws Exception {
         Properties properties = new Properties();
@@ -15,7 +15,8 @@ public class WordCount {
             StreamsConfig.CLIENT_ID_CONFIG, arguments[1], StreamsConfig.STATE_DIR_CONFIG, arguments[2],
             StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 200, StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2,
             StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class, StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class,
-            "auto.offset.reset", "earliest", "session.timeout.ms", 6000));
+            "auto.offset.reset", "earliest", StreamsConfig.GROUP_PROTOCOL_CONFIG, arguments[4]));
+        if (arguments[4].equals("classic")) properties.put("session.timeout.ms", 6000);
         properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[3]);
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream("text").flatMapValues(line -> List.of(line.split(" "))).groupBy((key, word) -> word, Grouped.as("word"))

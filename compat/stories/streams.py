@@ -6,6 +6,10 @@ from stories.program import Program
 
 WORDS = "to be or not that is the question whether nobler in mind suffer slings arrows of outrageous fortune take arms against a sea".split()
 EXACTLY_ONCE = "exactly_once_v2"
+# The guarantee and the group protocol of each run.
+RUNS = [("at_least_once", "classic"), (EXACTLY_ONCE, "classic"), (EXACTLY_ONCE, "streams")]
+STREAMS_GROUPS = ["group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=500",
+                  "group.streams.heartbeat.interval.ms=500", "group.streams.num.standby.replicas=1"]
 DEMO = "org.apache.kafka.streams.examples.wordcount.WordCountDemo"
 
 
@@ -54,11 +58,11 @@ def grows(every):
 
 
 class Instance:
-    def __init__(self, node, name, guarantee):
-        self.node, self.name, self.folder, self.guarantee = node, name, node.folder / name, guarantee
+    def __init__(self, node, name, *settings):
+        self.node, self.name, self.folder, self.settings = node, name, node.folder / name, settings
 
     def start(self):
-        self.program = Program("WordCount", self.node.bootstrap, self.name, self.folder, self.guarantee, run="app")
+        self.program = Program("WordCount", self.node.bootstrap, self.name, self.folder, *self.settings, run="app")
         answer = ""
         while answer != "RUNNING":
             answer = self.program.next()
@@ -72,9 +76,28 @@ def members(node):
     return [int(row.split()[-1]) for row in rows.splitlines() if row.startswith("words")] if "Stable" in state else []
 
 
-def application(node, guarantee):
+def tasks(node):
+    """Number of active tasks of each thread in a streams group, once the group is stable and all four stores have a standby."""
+    state = TOOLBOX.run(f"streams-groups --bootstrap-server {node.bootstrap} --describe --group words --state")[1]
+    rows = TOOLBOX.run(f"streams-groups --bootstrap-server {node.bootstrap} --describe --group words --members")[1]
+    active, standby = ([len(re.findall(r"\d+[,\]]", listed)) for listed in re.findall(rf"{role}: ([^A-Z\n]*)", rows)] for role in ("ACTIVE", "STANDBY"))
+    return active if "Stable" in state and sum(standby) == 4 else []
+
+
+def handed_over(node, text):
+    """The running application keeps its streams group when Kafka takes over the folder, and when Ottla gets it back."""
+    for name, stop, start in ("Kafka", node.stop_ottla, node.start_kafka), ("Ottla", node.stop_kafka, node.start_ottla):
+        stop()
+        start()
+        text.write(300)
+        text.exactly(f"{name} has the folder")
+        wait(f"both instances work with {name}", lambda: tasks(node) == [2] * 4, 60)
+
+
+def application(node, guarantee, protocol):
     node.tools(*(f"topics --bootstrap-server BROKER --create --topic {topic} --partitions 4" for topic in ("text", "counts")))
-    text, first, second = Text(node, "text", "counts"), Instance(node, "first", guarantee), Instance(node, "second", guarantee)
+    text, first, second = Text(node, "text", "counts"), Instance(node, "first", guarantee, protocol), Instance(node, "second", guarantee, protocol)
+    shares = tasks if protocol == "streams" else members
     is_exact = guarantee == EXACTLY_ONCE
     holds = text.exactly if is_exact else text.at_least
     try:
@@ -87,7 +110,7 @@ def application(node, guarantee):
             node.check(found and found[1] == "4" and f"cleanup.policy={policy}" in found[2], f"topic {topic}", found and found[0])
 
         second.start()
-        wait("both instances have work", lambda: (lambda owned: len(owned) == 4 and all(owned))(members(node)), 60)
+        wait("both instances have work", lambda: (lambda owned: len(owned) == 4 and all(owned))(shares(node)), 60)
         text.write(300)
         text.exactly("two instances")
         node.check(grows(text.counted()), "nothing is counted twice while nobody is killed")
@@ -102,8 +125,10 @@ def application(node, guarantee):
         node.start_ottla()
         text.write(300)
         holds("kill -9 of the broker")
-        wait("both instances work again", lambda: (lambda owned: len(owned) == 4 and all(owned))(members(node)), 60)
+        wait("both instances work again", lambda: (lambda owned: len(owned) == 4 and all(owned))(shares(node)), 60)
         wait("all is committed again", lambda: is_exact or committed(node), 60)
+        if protocol == "streams":
+            handed_over(node, text)
         holds("at the end")
         node.check(not is_exact or grows(text.counted()), "nothing is counted twice, whoever was killed")
         for instance in (first, second):
@@ -139,12 +164,12 @@ def demo(node):
 
 
 def play(options):
-    for guarantee in ("at_least_once", EXACTLY_ONCE):
-        node = Node(f"streams-{guarantee}", options.ottla, *SHORT_SESSIONS)
+    for guarantee, protocol in RUNS:
+        node = Node(f"streams-{guarantee}-{protocol}", options.ottla, *SHORT_SESSIONS, *STREAMS_GROUPS)
         try:
             node.properties()
             node.start_ottla()
-            application(node, guarantee)
+            application(node, guarantee, protocol)
             if guarantee != EXACTLY_ONCE:
                 demo(node)
             node.stop_ottla()
