@@ -38,6 +38,7 @@ mod rpk;
 mod share_groups;
 mod start_up;
 mod streams_groups;
+mod telemetry;
 mod throttling;
 mod tls;
 mod tokens;

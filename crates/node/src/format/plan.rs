@@ -32,20 +32,11 @@ pub struct Plan {
     pub ignore_formatted: bool,
 }
 
-/// The highest `share.version` that a new cluster gets unless `--feature` sets it. Kafka 4.4 begins with level 2, its
-/// dead-letter queue, which is not served yet.
-const HIGHEST_DEFAULT_SHARE_LEVEL: i16 = 1;
-
 impl Plan {
     /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
     /// voters and no credentials yet.
     pub fn new(config: &BrokerConfig, cluster_id: String, wishes: &Wishes) -> Result<Plan, FormatError> {
-        let (release, mut levels) = features::decide(wishes)?;
-        if let Some(level) = levels.get_mut(feature::SHARE_VERSION)
-            && !wishes.levels.contains_key(feature::SHARE_VERSION)
-        {
-            *level = HIGHEST_DEFAULT_SHARE_LEVEL.min(*level);
-        }
+        let (release, levels) = features::decide(wishes)?;
         let level = |name: &str| levels.get(name).copied().unwrap_or(0);
         let level_record = |name: &str| {
             let record = FeatureLevelRecord {
