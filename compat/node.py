@@ -258,12 +258,8 @@ class Node:
                   ("topics", "topics --entity-name codecs --all", "brokers", "brokers --entity-name 1 --all", "users", "clients")]
         if self.release:  # Releases know different configs.
             tools = [call for call in tools if not call.endswith("--all")]
-        seen = dict(zip(tools, map(self.comparable, self.tools(*tools)))) | {f"records of {t}": r for t, r in self.records().items()}
+        seen = dict(zip(tools, map(normal, self.tools(*tools)))) | {f"records of {t}": r for t, r in self.records().items()}
         return seen
-
-    def comparable(self, text):
-        """Like `normal`. Kafka 4.4 also has a level of share.version that Ottla lacks."""
-        return [line for line in normal(text) if not (self.release and "Feature: share.version" in line)]
 
     def same(self, before, step, but=()):
         """Compares everything with the state before a hand-over, with a separate check for each part."""
@@ -306,8 +302,8 @@ class Node:
 
 
 def without_latest_level(text):
-    """Removes the highest supported metadata.version from the output of `features describe`, because Ottla's is that of Kafka 4.4."""
-    return re.sub(r"(Feature: metadata\.version\s.*SupportedMaxVersion: ).*?(?=FinalizedVersionLevel)", r"\1", text)
+    """Removes the highest supported metadata.version and share.version from the output of `features describe`, because Ottla's are those of Kafka 4.4."""
+    return re.sub(r"(Feature: (?:metadata|share)\.version\s.*SupportedMaxVersion: ).*?(?=FinalizedVersionLevel)", r"\1", text)
 
 
 def normal(text):

@@ -11,6 +11,8 @@ const UPDATE_TOPOLOGY_DESCRIPTION: i64 = 93;
 const STREAMS_KEYS: [i64; 2] = [88, 89];
 /// API keys with the version that Kafka 4.4 has added.
 const ADDED_VERSIONS: &[(i64, i64)] = &[(18, 5), (28, 6), (42, 3)];
+/// Features with their highest levels in Kafka 4.4 and in 4.3.1.
+const ADDED_LEVELS: &[(&str, (i64, i64))] = &[("metadata.version", (33, 30)), ("share.version", (2, 1))];
 const UNREGISTER_CONTROLLER: i64 = 94;
 const METADATA_TOPIC: &str = "00000000000000000000000000000001";
 /// Fields with offsets of the metadata log. They differ because each controller writes logs of another length.
@@ -54,8 +56,10 @@ pub fn without_additions(message: &str, version: i16, answer: &mut Value) {
         }
     }
     if let Some(Value::Array(features)) = answer.get_mut("supported_features") {
-        for row in features.iter_mut().filter(|row| row["name"] == "metadata.version") {
-            lower(&mut row["max_version"], (33, 30));
+        for row in features {
+            if let Some((_, levels)) = ADDED_LEVELS.iter().find(|(name, _)| row["name"] == *name) {
+                lower(&mut row["max_version"], *levels);
+            }
         }
     }
 }
@@ -68,16 +72,6 @@ fn without_unserved(answer: &mut Value) {
             .iter_mut()
             .filter(|row| STREAMS_KEYS.iter().any(|key| row["api_key"] == *key));
         streams.for_each(|row| row["max_version"] = json!(0));
-    }
-    // Level 2 is the dead-letter queue.
-    for list in ["supported_features", "finalized_features"] {
-        let rows = answer.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-        let fields = rows
-            .filter(|row| row["name"] == "share.version")
-            .filter_map(Value::as_object_mut);
-        for level in fields.flat_map(|row| row.values_mut()).filter(|level| **level == 2) {
-            *level = json!(1);
-        }
     }
 }
 

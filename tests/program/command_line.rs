@@ -107,12 +107,8 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
 }
 
 #[test]
-fn a_formatted_folder_has_unsupported_features_only_on_request() {
-    for (options, warns) in [
-        ("", false),
-        ("-r 4.4", false),
-        ("-r 4.4 --feature share.version=2", true),
-    ] {
+fn a_formatted_folder_has_no_unsupported_features() {
+    for options in ["", "-r 4.4"] {
         let folder = TestFolder::make();
         let (file, data) = (folder.join("server.properties"), folder.join("data"));
         fs::write(&file, format!("log.dirs={}", data.display())).unwrap();
@@ -122,7 +118,7 @@ fn a_formatted_folder_has_unsupported_features_only_on_request() {
         ));
         assert_eq!(formatted.code, Some(0), "{formatted:?}");
         let (_, log) = Start::on(&data).start().stop();
-        assert_eq!(log.contains(".version"), warns, "{options}: {log}");
+        assert!(!log.contains(".version"), "{options}: {log}");
     }
 }
 

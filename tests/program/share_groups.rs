@@ -276,7 +276,6 @@ fn a_group_that_begins_at_the_end_keeps_that_offset_although_it_has_acknowledged
     let folder = TestFolder::make();
     let start = || Start::on(folder.path()).start();
     let broker = start();
-    switch_on(broker.port);
     let mut client = Client::connect(broker.address()).unwrap();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
@@ -306,7 +305,6 @@ fn a_group_that_begins_at_the_end_keeps_that_offset_although_it_has_acknowledged
 fn a_request_for_too_many_partitions_is_refused() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    switch_on(broker.port);
     let partitions = (0..50_001).map(|partition_index| FetchPartition {
         partition_index,
         ..Default::default()

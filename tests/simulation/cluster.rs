@@ -195,19 +195,7 @@ fn format(node: HostId, dirs: &[PathBuf], is_new: bool) {
     let lines: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let file = format!("{node}.properties");
     std::fs::write(&file, lines.join("\n")).expect("a file");
-    let words = [
-        "ottla",
-        "storage",
-        "format",
-        "-t",
-        CLUSTER_ID,
-        "-g",
-        "-c",
-        &file,
-        "-f",
-        "share.version=1",
-    ]
-    .map(String::from);
+    let words = ["ottla", "storage", "format", "-t", CLUSTER_ID, "-g", "-c", &file].map(String::from);
     let words = words.into_iter().chain(controllers::format_options(node, is_new));
     // The output is not needed. If formatting failed, the node does not start.
     let _ = cli::parse(words.map(Into::into));

@@ -1,7 +1,5 @@
 //! The features that this node supports, for ApiVersions and for its registration.
 //!
-//! A feature is listed only once its coordinator is implemented.
-//!
 //! Features (KIP-584) are versioned capabilities of a cluster. Each node announces the range of levels that it
 //! supports, and the controller finalizes one level for the whole cluster. Level 0 means that a feature is off.
 
@@ -145,8 +143,8 @@ mod tests {
             (vec![("metadata.version", 30), ("kraft.version", 1)], None),
             (vec![("share.version", 1), ("streams.version", 1)], None),
             (
-                vec![("streams.version", 2), ("metadata.version", 30), ("share.version", 2)],
-                Some("share.version=2, streams.version=2"),
+                vec![("streams.version", 2), ("metadata.version", 30), ("share.version", 3)],
+                Some("share.version=3, streams.version=2"),
             ),
         ] {
             let command = features.how_to_join(finalized.iter().copied(), "c:9093");
