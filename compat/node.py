@@ -246,7 +246,7 @@ class Node:
                 for topic in sorted(topics) if not topic.startswith("__")}
 
     def picture(self):
-        """The records and the output of Kafka's tools, without what may differ: epochs, lags and unsupported features."""
+        """The records and the output of Kafka's tools, without what may differ: epochs and lags."""
         tools = ["topics --bootstrap-server BROKER --describe", "get-offsets --bootstrap-server BROKER --time -1",
                  "get-offsets --bootstrap-server BROKER --time -2", "get-offsets --bootstrap-server BROKER --time -3",
                  "features --bootstrap-server BROKER describe", "metadata-quorum --bootstrap-server BROKER describe --status",
@@ -302,8 +302,8 @@ class Node:
 
 
 def without_latest_level(text):
-    """Removes the highest supported metadata.version from the output of `features describe`, because Ottla's is that of Kafka 4.4."""
-    return re.sub(r"(Feature: metadata\.version\s.*SupportedMaxVersion: ).*?(?=FinalizedVersionLevel)", r"\1", text)
+    """Removes the highest supported metadata.version and share.version from the output of `features describe`, because Ottla's are those of Kafka 4.4."""
+    return re.sub(r"(Feature: (?:metadata|share)\.version\s.*SupportedMaxVersion: ).*?(?=FinalizedVersionLevel)", r"\1", text)
 
 
 def normal(text):
@@ -313,6 +313,6 @@ def normal(text):
         if line.startswith("{"):
             for at in json.loads(line)["brokers"]:
                 lines += sorted(json.dumps(part, sort_keys=True) for folder in at["logDirs"] for part in folder["partitions"])
-        elif not re.match(r"\[[-\d]+ [:,\d]+\] WARN \[AdminClient|Feature: (share|streams)\.version|\d+ .*(Leader|Observer)|(LeaderEpoch|HighWatermark|MaxFollower\w+): ", line):
+        elif not re.match(r"\[[-\d]+ [:,\d]+\] WARN \[AdminClient|\d+ .*(Leader|Observer)|(LeaderEpoch|HighWatermark|MaxFollower\w+): ", line):
             lines.append(re.sub(r"\s+Epoch: \d+", "", without_latest_level(line)))
     return sorted(lines)

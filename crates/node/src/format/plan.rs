@@ -32,10 +32,6 @@ pub struct Plan {
     pub ignore_formatted: bool,
 }
 
-/// A new cluster starts without these features, unless `--feature` sets them. Share groups are a preview, and streams
-/// groups are not supported yet.
-pub const OFF_BY_DEFAULT: [&str; 2] = [feature::SHARE_VERSION, feature::STREAMS_VERSION];
-
 impl Plan {
     /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
     /// voters and no credentials yet.
@@ -77,7 +73,6 @@ impl Plan {
         let wishes = Wishes {
             unstable: config.unstable_feature_versions(),
             dynamic_quorum: config.voters.is_empty(),
-            levels: OFF_BY_DEFAULT.iter().map(|name| ((*name).to_owned(), 0)).collect(),
             ..Wishes::default()
         };
         let mut plan = Plan::new(config, world.fresh_id().to_string(), &wishes)?;
