@@ -6,7 +6,7 @@ use crate::controller::{Action, Caller, Controller, Outcome, Refusal, check_topi
 use crate::metadata::{ConfigResource, MetadataRecord, ResourceKind};
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation, ResourceType, Rules};
-use ottla_base::config::{ConfigError, Properties, alter};
+use ottla_base::config::{ConfigError, Properties, alter, keys};
 use ottla_base::types::ErrorCode;
 use ottla_schema::alter_configs_request::AlterConfigsRequest;
 use ottla_schema::alter_configs_response::AlterConfigsResponse;
@@ -248,8 +248,15 @@ impl Controller {
             cordoned_log_dirs: self.level().cordoned_directories(),
             forwarded,
         };
+        // A later release may have stored keys that this one does not know. They must not block changes of other keys.
+        let mut stored = stored.clone();
+        stored.retain(|name, _| match resource.kind {
+            ResourceKind::Topic => keys::topic(name).is_some(),
+            ResourceKind::Group => keys::group(name).is_some(),
+            _ => true,
+        });
         rules
-            .check(config_kind(resource.kind), &resource.name, stored, outcomes)
+            .check(config_kind(resource.kind), &resource.name, &stored, outcomes)
             .map_err(refusal)
     }
 
@@ -369,6 +376,16 @@ mod tests {
             row.error_code,
             row.error_message.as_deref().unwrap_or_default().to_owned(),
         )
+    }
+
+    #[test]
+    fn a_stored_key_of_a_later_release_does_not_block_changes_of_other_keys() {
+        let mut world = World::with_brokers(1);
+        world.topic("a", 1, 1);
+        let unknown = vec![("of.a.later.release".to_owned(), Some("1".to_owned()))];
+        world.write(config_records(&ConfigResource::new(ResourceKind::Topic, "a"), unknown));
+        assert_eq!(alter(&mut world, 2, "a", &[("retention.ms", 0, Some("1"))]).0, 0);
+        assert_eq!(alter(&mut world, 2, "a", &[("of.a.later.release", 0, Some("2"))]).0, 40);
     }
 
     #[test]
