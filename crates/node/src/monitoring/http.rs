@@ -77,13 +77,13 @@ impl Request {
     /// browser then allows it to read the response. So a request must name this node by an IP address, by `localhost`,
     /// or by one of its own names.
     ///
-    /// On a loopback address, names other than `localhost` are never accepted. On other addresses, probes and
-    /// Prometheus may use any name for `/health` and `/metrics`.
+    /// On addresses other than loopback, names without a dot are accepted, too, because only the local network can define
+    /// those. There, probes and Prometheus may use any name for `/health` and `/metrics`.
     fn may_be_answered(&self, is_local: bool, is_own: impl Fn(&str) -> bool) -> bool {
         match &self.host_name {
             None => true,
-            Some(_) if is_local => false,
-            Some(name) => [HEALTH, METRICS].contains(&self.path.as_str()) || is_own(name),
+            Some(name) if is_own(name) => true,
+            Some(name) => !is_local && (!name.contains('.') || [HEALTH, METRICS].contains(&self.path.as_str())),
         }
     }
 
@@ -114,7 +114,7 @@ impl Response {
 
 /// Handles the requests.
 pub trait Site: Clone + Send + Sync + 'static {
-    /// Whether this is a host name of this node.
+    /// Whether this is an advertised host name of this node.
     fn is_called(&self, name: &str) -> bool;
 
     /// Creates the response to a request that has passed all checks. For HEAD, the server leaves out the body.
@@ -387,6 +387,9 @@ mod tests {
             ("evil.example", "/", false, false),
             ("evil.example", "/metrics", false, true),
             ("Own.example.:8080", "/api/messages", false, true),
+            ("own.example", "/metrics", true, true),
+            ("neighbour", "/", false, true),
+            ("neighbour", "/", true, false),
         ] {
             let head = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n");
             let answered = request(&head)

@@ -79,13 +79,11 @@ pub async fn serve(socket: TcpListener, watched: Arc<Watched>, stop: watch::Rece
 }
 
 impl Site for Arc<Watched> {
-    /// Accepts the advertised names of this node, and all names without a dot, because only the local network can
-    /// define those.
     fn is_called(&self, name: &str) -> bool {
         let image = self.services.metadata.image();
         let own = image.broker(self.services.metadata.node_id);
         let mut endpoints = own.iter().flat_map(|broker| &broker.endpoints);
-        !name.contains('.') || endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(name))
+        endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(name))
     }
 
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {

@@ -31,6 +31,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Last version of OffsetFetch that uses topic names instead of ids.
 const WITH_NAMES: i16 = 9;
+/// Limit for the partitions that are read from the assignments of all classic groups of one coordinator.
+const MOST_ASSIGNED: usize = 100_000;
 
 /// Groups by id.
 type Groups = BTreeMap<CompactString, Group>;
@@ -150,7 +152,9 @@ impl Member {
 
 /// All groups that the viewer may describe, or only one, and the end offsets of the partitions that they read.
 async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets), Failure> {
-    let mut leaders = leaders_of(&cluster.topics().await?);
+    let known = cluster.topics().await?;
+    let topics: BTreeSet<&str> = known.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    let mut leaders = leaders_of(&known);
     let brokers: Vec<NodeId> = cluster.client.known().iter().map(|(id, _)| *id).collect();
     let mut all = Groups::new();
     for broker in brokers {
@@ -160,7 +164,7 @@ async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Of
             add_offsets(cluster, broker, &mut groups).await;
             add_consumer_members(cluster, broker, &mut groups).await;
             add_streams_members(cluster, broker, &mut groups).await;
-            add_classic_members(cluster, broker, &mut groups).await;
+            add_classic_members(cluster, broker, &mut groups, &topics).await;
             add_share_members(cluster, broker, &mut groups).await;
             add_share_partitions(cluster, broker, &mut groups).await;
         }
@@ -333,7 +337,8 @@ async fn add_streams_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
     }
 }
 
-async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+/// Adds the members of classic groups. Only partitions of `topics` count as assigned.
+async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups, topics: &BTreeSet<&str>) {
     let request = DescribeGroupsRequest {
         groups: active(groups, "classic"),
         include_authorized_operations: false,
@@ -343,6 +348,7 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
     }
     let last = DescribeGroupsRequest::LAST_VERSION;
     let answer: Option<DescribeGroupsResponse> = cluster.ask(broker, last, &request).await;
+    let mut room = MOST_ASSIGNED;
     for described in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&described.group_id) else {
             continue;
@@ -350,8 +356,14 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
         // Other protocol types, such as that of Kafka Connect, have assignments in their own formats.
         let has_consumers = described.protocol_type == "consumer";
         for member in described.members {
+            let assigned = if has_consumers {
+                assigned(&member, topics, room)
+            } else {
+                Vec::new()
+            };
+            room -= assigned.len();
             group.members.push(Member {
-                assigned: if has_consumers { assigned(&member) } else { Vec::new() },
+                assigned,
                 id: member.member_id,
                 instance: member.group_instance_id,
                 client: member.client_id,
@@ -363,17 +375,15 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
 
 /// Decodes the assignment of a classic member. All its versions begin with the fields of version 0. A client has
 /// written it, so it may be invalid, or repeat a huge topic name for countless partitions.
-fn assigned(member: &DescribedGroupMember) -> Vec<TopicPartition> {
-    const LONGEST_TOPIC: usize = 249;
-    const MOST_ASSIGNED: usize = 10_000;
+fn assigned(member: &DescribedGroupMember, known: &BTreeSet<&str>, most: usize) -> Vec<TopicPartition> {
     let mut reader = Reader::new(member.member_assignment.clone());
     let assignment = reader
         .i16()
         .and_then(|_| ConsumerProtocolAssignment::decode(&mut reader, 0));
     let topics = assignment.iter().flat_map(|assignment| &assignment.assigned_partitions);
-    let topics = topics.filter(|topic| topic.topic.len() <= LONGEST_TOPIC);
+    let topics = topics.filter(|topic| known.contains(topic.topic.as_str()));
     let partitions = topics.flat_map(|topic| partitions_of(&topic.topic, &topic.partitions));
-    partitions.take(MOST_ASSIGNED).collect()
+    partitions.take(most).collect()
 }
 
 fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
