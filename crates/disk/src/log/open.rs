@@ -103,6 +103,7 @@ impl Log {
         opening.confirm_log_start(&inventory)?;
         opening.recall_doubt()?;
         opening.identity(inventory.segments.is_empty())?;
+        opening.look_for_added_bytes(&inventory)?;
         let has_shrunk = opening.has_shrunk(inventory.bytes());
         let beginning = opening.begin(inventory)?;
         let report = opening.report;
@@ -318,6 +319,20 @@ impl Opening<'_> {
     fn read_offset(&self, name: &str) -> io::Result<Option<Option<Offset>>> {
         let bytes = read_small(&self.folder.named(name), 100)?;
         Ok(bytes.map(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok()))
+    }
+
+    /// Marks the log as doubtful if it has grown since a clean shutdown. Old files that were restored over it may hide
+    /// that others have become shorter.
+    fn look_for_added_bytes(&mut self, inventory: &Inventory) -> io::Result<()> {
+        let closed = self
+            .how
+            .extent_at_stop
+            .filter(|_| self.how.clean && self.how.replicated);
+        if closed.is_some_and(|closed| inventory.bytes() > closed.bytes) {
+            self.warn("its files are larger than at the last shutdown".into());
+            self.doubt(self.how.log_start)?;
+        }
+        Ok(())
     }
 
     /// Marks the log as doubtful if whole segments have disappeared.
