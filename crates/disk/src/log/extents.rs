@@ -33,7 +33,7 @@ pub struct Extent {
 }
 
 /// Numbers per row: the topic id in two halves, the partition plus 1, the end offset, the bytes, the aborted
-/// transactions, and two unused ones. A row is free if its partition is 0.
+/// transactions, `COMPLETE`, and an unused one. A row is free if its partition is 0.
 const ROW: usize = 8;
 // Positions of the numbers within a row.
 const ID: usize = 0;
@@ -42,6 +42,8 @@ const PARTITION: usize = 2;
 const END: usize = 3;
 const BYTES: usize = 4;
 const ABORTED: usize = 5;
+/// Only in the first row of the file: 1 once every log of the dir has had the chance to claim a row.
+const COMPLETE: usize = 6;
 /// Number of rows by which the file grows, so that most new logs find a free one.
 const ROWS_AT_ONCE: usize = 512;
 const BYTES_AT_ONCE: usize = ROWS_AT_ONCE * ROW * size_of::<i64>();
@@ -55,7 +57,7 @@ pub struct Extents {
     /// `None` if the file system does not show when it was mounted, because the file could not be trusted after a
     /// crash.
     file: Option<File>,
-    /// Whether an earlier process left the file, and the page cache still holds everything that was written.
+    /// Whether an earlier process left a complete file, and the page cache still holds everything that was written.
     is_intact: bool,
     state: Arc<Mutex<UnusedRows>>,
 }
@@ -65,6 +67,7 @@ pub struct Extents {
 struct UnusedRows {
     /// Number of mapped parts of the file. The rows keep the mappings alive.
     parts: usize,
+    first: Option<Row>,
     /// Rows of an earlier process, for logs that are not open yet.
     found: HashMap<Key, Row>,
     free: Vec<Row>,
@@ -95,12 +98,13 @@ impl Extents {
             state.show_next(&file)?;
         }
         if parts == 0 {
-            // The next start takes an empty file for a damaged one. If the disk is full, `claim` tries again.
+            // Even a dir without logs needs the first row. If the disk is full, `claim` tries again.
             let _ = state.grow(&file);
         }
+        let is_complete = |row: &Row| row.cell(COMPLETE).load(Ordering::Relaxed) == 1;
         Ok(Extents {
             file: Some(file),
-            is_intact: is_intact && parts > 0,
+            is_intact: is_intact && state.first.as_ref().is_some_and(is_complete),
             state: Arc::new(Mutex::new(state)),
         })
     }
@@ -157,9 +161,12 @@ impl Extents {
         unclaimed.map(|(key, _)| *key).collect()
     }
 
-    /// Frees the rows of logs that were not found.
-    pub fn forget_unclaimed(&self) {
+    /// Call this when all logs are open, and the lost ones are noted. Frees the rows of those.
+    pub fn finish_loading(&self) {
         let mut state = self.state.lock();
+        if let Some(first) = &state.first {
+            first.cell(COMPLETE).store(1, Ordering::Relaxed);
+        }
         for (_, row) in std::mem::take(&mut state.found) {
             row.disown();
             state.free.push(row);
@@ -180,6 +187,10 @@ impl UnusedRows {
     fn show_next(&mut self, file: &File) -> io::Result<()> {
         let from = (self.parts * BYTES_AT_ONCE) as u64;
         let part = Arc::new(SharedCells::map(file, from, ROWS_AT_ONCE * ROW)?);
+        self.first.get_or_insert_with(|| Row {
+            part: part.clone(),
+            first: 0,
+        });
         for first in (0..ROWS_AT_ONCE).rev().map(|row| row * ROW) {
             let row = Row {
                 part: part.clone(),
@@ -328,6 +339,19 @@ mod tests {
     }
 
     #[test]
+    fn the_extents_of_a_start_that_was_killed_while_it_opened_logs_are_incomplete() {
+        let folder = TestFolder::make();
+        let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
+        let Some(_claimed) = open(false).claim(ID, 0) else {
+            return;
+        };
+        let next = open(true);
+        assert!(!next.is_intact());
+        next.finish_loading();
+        assert!(open(true).is_intact());
+    }
+
+    #[test]
     fn rows_of_deleted_logs_in_the_extents_file_are_reused() {
         let folder = TestFolder::make();
         let extents = Extents::open(folder.path(), false).unwrap();
@@ -346,7 +370,7 @@ mod tests {
         drop((kept, extents));
         let next = Extents::open(folder.path(), true).unwrap();
         assert_eq!(next.unclaimed(), [(ID, 0)], "its folder is gone");
-        next.forget_unclaimed();
+        next.finish_loading();
         assert_eq!(next.unclaimed(), []);
     }
 }

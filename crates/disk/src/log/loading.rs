@@ -217,7 +217,7 @@ impl LogDirs {
             );
         }
         let lost = losses::add(dir.path(), lost)?;
-        dir.extents.forget_unclaimed();
+        dir.extents.finish_loading();
         Ok(lost)
     }
 
