@@ -442,6 +442,24 @@ fn health_checks_may_use_head_requests() {
 }
 
 #[test]
+fn a_broker_that_waits_for_its_controller_is_unhealthy() {
+    let folder = TestFolder::make();
+    roles::format(folder.path(), 1, roles::CLUSTER, &["data"]);
+    let http = free_port();
+    let start = roles::broker(Start::on(&folder.join("data")), 1, 1);
+    let watched = Watched {
+        broker: start.set("ottla.http.listener", &format!("127.0.0.1:{http}")).begin(),
+        http,
+        _folder: folder,
+    };
+    let until = Instant::now() + Duration::from_secs(30);
+    while TcpStream::connect(("127.0.0.1", http)).is_err() && Instant::now() < until {
+        std::thread::yield_now();
+    }
+    assert_eq!(watched.get("/health"), (503, "The node is starting.\n".to_owned()));
+}
+
+#[test]
 fn a_restarted_broker_is_unhealthy_until_its_old_session_expires() {
     let folder = TestFolder::make();
     roles::format(folder.path(), 100, roles::CLUSTER, &["controller"]);

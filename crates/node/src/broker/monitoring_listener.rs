@@ -19,9 +19,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::error;
 
-/// The socket of the HTTP listener, before it serves.
+/// The socket of the HTTP listener, while it only answers that the node is starting.
 pub struct HttpSocket {
-    socket: TcpListener,
+    socket: Arc<TcpListener>,
+    /// Dropping it ends those answers.
+    _starting: watch::Sender<bool>,
     /// The address on which it listens.
     pub address: SocketAddr,
     writes: Writes,
@@ -55,8 +57,11 @@ pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, Failure> {
     let bound = socket
         .local_addr()
         .map_err(|error| format!("{HTTP_LISTENER}: {error}"))?;
+    let (socket, (starting, started)) = (Arc::new(socket), watch::channel(false));
+    system::spawn(monitoring::serve_while_starting(socket.clone(), started));
     Ok(Some(HttpSocket {
         socket,
+        _starting: starting,
         address: bound,
         writes: writes(config, bound)?,
     }))

@@ -43,7 +43,7 @@ pub async fn collect(watched: &Watched) -> Vec<Progress> {
             continue;
         };
         for topic in group.topics {
-            for partition in topic.partitions {
+            for partition in topic.partitions.iter().filter(|found| found.committed_offset >= 0) {
                 progress.push(Progress {
                     lag: lag(
                         watched,

@@ -18,11 +18,13 @@ use tokio::time::{sleep, timeout};
 
 /// Maximum number of open connections; more wait in the system's queue.
 const MOST_CONNECTIONS: usize = 64;
-/// Maximum number of requests that are handled at once, except those to `/health` and `/metrics`. All other
+/// Maximum number of requests that are handled at once, except logins, `/health` and `/metrics`. All other
 /// connections only send or receive, and can be closed to make room.
 const MOST_ANSWERED: usize = 16;
 /// The same for `/metrics`. It has its own limit, because requests of the page may wait for brokers that hang.
 const MOST_SCRAPES: usize = 4;
+/// The same for logins, so that someone who guesses passwords does not lock out the viewers that are logged in.
+const MOST_LOGINS: usize = 8;
 /// Maximum size of the body of a POST request.
 const LARGEST_BODY: usize = 256 << 10;
 /// Maximum size of the headers. It is large because browsers send the cookies of all programs that ever ran on the same
@@ -43,6 +45,7 @@ const PIECE: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub const HEALTH: &str = "/health";
+pub const LOGIN: &str = "/api/login";
 pub const METRICS: &str = "/metrics";
 
 /// The methods that are served. The response to HEAD has no body.
@@ -126,14 +129,16 @@ struct Places {
     connections: Arc<Semaphore>,
     turns: Semaphore,
     scrapes: Semaphore,
+    logins: Semaphore,
 }
 
 /// Serves until `stop` changes. Each connection gets one response and is closed.
-pub async fn serve(socket: TcpListener, site: impl Site, mut stop: watch::Receiver<bool>) {
+pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::Receiver<bool>) {
     let places = Arc::new(Places {
         connections: Arc::new(Semaphore::new(MOST_CONNECTIONS)),
         turns: Semaphore::new(MOST_ANSWERED),
         scrapes: Semaphore::new(MOST_SCRAPES),
+        logins: Semaphore::new(MOST_LOGINS),
     });
     loop {
         // The semaphore is never closed.
@@ -175,6 +180,7 @@ async fn exchange(mut stream: TcpStream, peer: IpAddr, site: &impl Site, places:
             let _turn = match request.path.as_str() {
                 HEALTH => None,
                 METRICS => Some(places.turn(&places.scrapes).await?),
+                LOGIN => Some(places.turn(&places.logins).await?),
                 _ => Some(places.turn(&places.turns).await?),
             };
             site.answer(request).await

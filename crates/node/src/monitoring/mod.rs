@@ -74,8 +74,27 @@ impl Watched {
 }
 
 /// Serves until `stop` changes.
-pub async fn serve(socket: TcpListener, watched: Arc<Watched>, stop: watch::Receiver<bool>) {
+pub async fn serve(socket: Arc<TcpListener>, watched: Arc<Watched>, stop: watch::Receiver<bool>) {
     http::serve(socket, watched, stop).await;
+}
+
+/// Answers all requests with 503 until `stop` changes or is dropped. A node may wait long for its controllers.
+pub async fn serve_while_starting(socket: Arc<TcpListener>, stop: watch::Receiver<bool>) {
+    http::serve(socket, Starting, stop).await;
+}
+
+#[derive(Clone)]
+struct Starting;
+
+impl Site for Starting {
+    fn is_called(&self, _: &str) -> bool {
+        // The response contains nothing that needs protection.
+        true
+    }
+
+    async fn answer(&self, _: Request) -> Response {
+        Response::text(503, "The node is starting.\n")
+    }
 }
 
 impl Site for Arc<Watched> {

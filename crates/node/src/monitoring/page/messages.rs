@@ -300,6 +300,8 @@ impl Source<'_> {
                     record.offset < range.end && full_page(&messages, count).is_none()
                 });
                 self.is_complete &= walked.is_ok();
+                // A small batch may take long to decompress, and all viewers share one thread.
+                tokio::task::yield_now().await;
                 if let Some(last) = messages.last().filter(|_| full_page(&messages, count).is_some()) {
                     next = last.offset + 1;
                     break;

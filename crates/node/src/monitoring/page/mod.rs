@@ -18,7 +18,7 @@ mod share_groups;
 mod topics;
 
 use crate::monitoring::Watched;
-use crate::monitoring::http::{Method, Request, Response};
+use crate::monitoring::http::{LOGIN, Method, Request, Response};
 use crate::monitoring::page::access::Entry;
 use crate::monitoring::page::sessions::Sessions;
 use ottla_base::config::voters::Address;
@@ -115,7 +115,7 @@ async fn data(watched: &Watched, request: &Request) -> Answer {
     }
     let entry = Entry::choose(watched)?;
     match (request.method, request.path.as_str()) {
-        (Method::Post, "/api/login") => entry.log_in(request).await,
+        (Method::Post, LOGIN) => entry.log_in(request).await,
         (Method::Post, "/api/logout") => {
             watched.page.sessions.end(request);
             Ok(Json::Null)

@@ -1,6 +1,7 @@
 // Requests to the broker. Paths are relative, so the page also works below a path of a proxy.
 
-const TOKEN = 'ottla-token'
+// A proxy may serve several clusters at different paths of one origin.
+const TOKEN = `ottla-token ${location.pathname}`
 
 // The broker has answered with an error. All other errors mean that it has not answered.
 export class Refusal extends Error {
