@@ -52,13 +52,14 @@ struct Ledger {
 #[derive(Default)]
 struct Deliveries {
     highest_count: i16,
+    /// When the latest delivery arrived.
+    latest: Option<Instant>,
     /// Whether a consumer has tried to accept or reject the record.
     may_be_done: bool,
     /// The confirmed acknowledgements by delivery count.
     confirmed: BTreeMap<i16, Confirmation>,
 }
 
-#[derive(Debug)]
 struct Confirmation {
     kind: i8,
     broker: i32,
@@ -71,6 +72,7 @@ struct Outcome {
     offset: i64,
     count: i16,
     kind: i8,
+    delivered: Instant,
 }
 
 /// A share session for one partition. It ends with its connection.
@@ -215,24 +217,35 @@ impl Deliveries {
     /// `sent` is the time of the request that has acquired the record.
     fn deliver(&mut self, count: i16, broker: i32, sent: Instant) -> Option<String> {
         self.highest_count = self.highest_count.max(count);
+        self.latest = Some(Instant::now());
         if count > DELIVERY_LIMIT {
             return Some(format!("has the delivery count {count}"));
         }
         let is_contradicted = |(earlier, confirmed): &(&i16, &Confirmation)| {
             confirmed.broker == broker && confirmed.time < sent && (confirmed.kind != RELEASE || **earlier >= count)
         };
-        let contradicted = self.confirmed.iter().find(is_contradicted)?;
-        Some(format!("has delivery {count} after {contradicted:?}"))
+        let (earlier, _) = self.confirmed.iter().find(is_contradicted)?;
+        Some(format!(
+            "has delivery {count} after delivery {earlier} was acknowledged"
+        ))
     }
 
-    fn confirm(&mut self, Outcome { count, kind, .. }: Outcome, broker: i32) -> Option<String> {
-        let time = Instant::now();
-        if let Some(earlier) = self.confirmed.insert(count, Confirmation { kind, broker, time }) {
-            return Some(format!("has delivery {count} twice, first as {earlier:?}"));
+    fn confirm(&mut self, outcome: Outcome, broker: i32) -> Option<String> {
+        // As in Kafka, a late acknowledgement gets no error if another consumer has finished the record meanwhile.
+        if self.latest != Some(outcome.delivered) {
+            return None;
         }
-        let mut before_last = self.confirmed.values().rev().skip(1);
-        let ended = before_last.find(|confirmed| confirmed.kind != RELEASE)?;
-        Some(format!("was delivered again after {ended:?}"))
+        let (count, kind, time) = (outcome.count, outcome.kind, Instant::now());
+        if self
+            .confirmed
+            .insert(count, Confirmation { kind, broker, time })
+            .is_some()
+        {
+            return Some(format!("has delivery {count} twice"));
+        }
+        let mut before_last = self.confirmed.iter().rev().skip(1);
+        let (ended, _) = before_last.find(|(_, confirmed)| confirmed.kind != RELEASE)?;
+        Some(format!("was delivered again after delivery {ended} had finished it"))
     }
 }
 
@@ -244,7 +257,12 @@ impl Outcome {
             2 => REJECT,
             _ => ACCEPT,
         };
-        Outcome { offset, count, kind }
+        Outcome {
+            offset,
+            count,
+            kind,
+            delivered: Instant::now(),
+        }
     }
 }
 
