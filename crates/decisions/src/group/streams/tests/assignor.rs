@@ -1,7 +1,7 @@
-use crate::controller::Random;
 use crate::group::streams::assignor::{Candidate, assign};
 use crate::group::streams::layout::{Layout, TaskRange};
 use crate::group::streams::tasks::{Role, Tasks};
+use ottla_base::system::seeded::SplitMix;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ fn the_tasks_of_a_member_that_has_left_go_to_their_standbys() {
 
 #[test]
 fn assignments_are_complete_even_and_sticky() {
-    let mut random = Random::new([7; 32]);
+    let mut random = SplitMix(7);
     for _ in 0..300 {
         let counts = [0; 3].map(|_| random.below(12) as i32);
         let (layout, replicas) = (layout(&counts), random.below(3));

@@ -1,8 +1,8 @@
 //! Members join, leave, crash and lose responses at random, while the coordinator moves and its log is compacted.
 
 use super::*;
-use crate::controller::Random;
 use crate::group::groups::Group;
+use ottla_base::system::seeded::SplitMix;
 use std::collections::BTreeSet;
 
 const PARTITIONS: usize = 5;
@@ -24,7 +24,7 @@ struct Thread {
 
 struct Story {
     world: World,
-    random: Random,
+    random: SplitMix,
     threads: Vec<Thread>,
     replicas: usize,
 }
@@ -207,8 +207,8 @@ fn no_task_is_ever_active_twice_and_in_the_end_all_are_assigned() {
             ("group.streams.assignment.interval.ms", "1000"),
         ];
         let mut story = Story {
-            world: World::with(&[("t", PARTITIONS)], &delays[..usize::from(seed % 3)]),
-            random: Random::new([seed + 1; 32]),
+            world: World::with(&[("t", PARTITIONS)], &delays[..seed % 3]),
+            random: SplitMix(seed as u64),
             threads: Vec::new(),
             replicas: 0,
         };
