@@ -74,8 +74,8 @@ impl ClientMetrics {
     pub fn export(&self, sender: &Sender<'_>, metrics: &[u8], now: Uptime) -> Result<(), ErrorCode> {
         let points = otlp::points(metrics, |name| sender.was_asked_for(name)).ok_or(ErrorCode::InvalidRecord)?;
         if let Some(outbox) = &self.outbox {
-            let labelled = otlp::relabel(metrics, &sender.labels(), |name| sender.was_asked_for(name));
-            outbox.add(&labelled.ok_or(ErrorCode::InvalidRecord)?);
+            let resource = otlp::resource(metrics).ok_or(ErrorCode::InvalidRecord)?;
+            outbox.add(&otlp::encode(&points, &resource, &sender.labels()));
         }
         if let Some(table) = &self.table {
             let updates = table::updates(sender, &points);

@@ -4,7 +4,7 @@
 //! MetricsData      1: ResourceMetrics…
 //! ResourceMetrics  1: Resource (1: KeyValue…)   2: ScopeMetrics (2: Metric…)…
 //! Metric           1: name   5: Gauge (1: NumberDataPoint…)   7: Sum (1: NumberDataPoint…   2: temporality   3: is monotonic)
-//! NumberDataPoint  4: double   6: integer   7: KeyValue…
+//! NumberDataPoint  2: start time   3: time   4: double   6: integer   7: KeyValue…
 //! KeyValue         1: key   2: AnyValue (1: string   2: bool   3: integer   4: double)
 //! ```
 //!
@@ -16,17 +16,27 @@ use compact_str::{CompactString, ToCompactString};
 /// Maximum number of data points and of their attributes that are read from one push. Java clients have a few hundred points.
 const MOST_POINTS: usize = 5_000;
 const MOST_ATTRIBUTES: usize = 16;
+/// Points with a longer name, or a longer attribute, are dropped.
+const LONGEST_TEXT: usize = 300;
 /// The temporality of a sum that reports its change since the last push.
-const DELTA: u64 = 1;
-/// The wire type of strings and messages.
+const DELTA: u8 = 1;
+const CUMULATIVE: u8 = 2;
+// The wire types of 64-bit numbers, and of strings and messages.
+const FIXED: u64 = 1;
 const DELIMITED: u64 = 2;
+
+/// A key and its value.
+pub(super) type Attribute<'a> = (&'a str, CompactString);
 
 /// One value of a gauge or a sum.
 #[derive(Debug, PartialEq)]
 pub(super) struct Point<'a> {
     pub name: &'a str,
-    pub attributes: Vec<(&'a str, CompactString)>,
+    pub attributes: Vec<Attribute<'a>>,
     pub value: f64,
+    /// The start and the end of the time that the value covers, in nanoseconds.
+    times: [u64; 2],
+    is_sum: bool,
     /// Whether the metric only grows.
     pub is_counter: bool,
     /// Whether the value has to be added to the previous one.
@@ -40,8 +50,6 @@ struct Field<'a> {
     bits: u64,
     /// The value of a string or a message.
     content: &'a [u8],
-    /// The field as it is encoded.
-    whole: &'a [u8],
 }
 
 fn varint(rest: &mut &[u8]) -> Option<u64> {
@@ -59,10 +67,10 @@ fn varint(rest: &mut &[u8]) -> Option<u64> {
 /// Calls `visit` for each field of a message.
 fn each_field<'a>(mut rest: &'a [u8], mut visit: impl FnMut(Field<'a>) -> Option<()>) -> Option<()> {
     while !rest.is_empty() {
-        let (before, tag) = (rest, varint(&mut rest)?);
+        let tag = varint(&mut rest)?;
         let (bits, content): (u64, &[u8]) = match tag & 7 {
             0 => (varint(&mut rest)?, &[]),
-            1 => (u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?), &[]),
+            FIXED => (u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?), &[]),
             DELIMITED => {
                 let length = usize::try_from(varint(&mut rest)?).ok()?;
                 (0, rest.split_off(..length)?)
@@ -74,7 +82,6 @@ fn each_field<'a>(mut rest: &'a [u8], mut visit: impl FnMut(Field<'a>) -> Option
             number: tag >> 3,
             bits,
             content,
-            whole: before.get(..before.len() - rest.len())?,
         })?;
     }
     Some(())
@@ -114,9 +121,9 @@ pub(super) fn points(data: &[u8], is_wanted: impl Fn(&str) -> bool) -> Option<Ve
         each(resource, 2, |scope| {
             each(scope, 2, |metric| {
                 let name = name_of(metric)?;
-                if is_wanted(name) {
-                    each(metric, 5, |gauge| add_points(name, gauge, &mut points))?;
-                    each(metric, 7, |sum| add_points(name, sum, &mut points))?;
+                if name.len() <= LONGEST_TEXT && is_wanted(name) {
+                    each(metric, 5, |gauge| add_points(name, gauge, false, &mut points))?;
+                    each(metric, 7, |sum| add_points(name, sum, true, &mut points))?;
                 }
                 Some(())
             })
@@ -126,12 +133,14 @@ pub(super) fn points(data: &[u8], is_wanted: impl Fn(&str) -> bool) -> Option<Ve
 }
 
 /// A gauge is read as a sum without temporality.
-fn add_points<'a>(name: &'a str, sum: &'a [u8], points: &mut Vec<Point<'a>>) -> Option<()> {
-    let (is_delta, is_counter) = (last(sum, 2)?.0 == DELTA, last(sum, 3)?.0 != 0);
+fn add_points<'a>(name: &'a str, sum: &'a [u8], is_sum: bool, points: &mut Vec<Point<'a>>) -> Option<()> {
+    let (is_delta, is_counter) = (last(sum, 2)?.0 == DELTA.into(), last(sum, 3)?.0 != 0);
     each(sum, 1, |point| {
-        let (mut value, mut attributes) = (0.0, Vec::new());
+        let (mut value, mut times, mut attributes) = (0.0, [0; 2], Vec::new());
         each_field(point, |field| {
             match field.number {
+                2 => times[0] = field.bits,
+                3 => times[1] = field.bits,
                 4 => value = f64::from_bits(field.bits),
                 6 => value = field.bits.cast_signed() as f64,
                 7 if attributes.len() < MOST_ATTRIBUTES => attributes.push(attribute(field.content)?),
@@ -139,11 +148,13 @@ fn add_points<'a>(name: &'a str, sum: &'a [u8], points: &mut Vec<Point<'a>>) -> 
             }
             Some(())
         })?;
-        if points.len() < MOST_POINTS {
+        if points.len() < MOST_POINTS && attributes.iter().all(is_short) {
             points.push(Point {
                 name,
                 attributes,
                 value,
+                times,
+                is_sum,
                 is_counter,
                 is_delta,
             });
@@ -152,7 +163,11 @@ fn add_points<'a>(name: &'a str, sum: &'a [u8], points: &mut Vec<Point<'a>>) -> 
     })
 }
 
-fn attribute(pair: &[u8]) -> Option<(&str, CompactString)> {
+fn is_short((key, text): &Attribute<'_>) -> bool {
+    key.len().max(text.len()) <= LONGEST_TEXT
+}
+
+fn attribute(pair: &[u8]) -> Option<Attribute<'_>> {
     let mut text = CompactString::default();
     each_field(last(pair, 2)?.1, |field| {
         text = match field.number {
@@ -167,62 +182,62 @@ fn attribute(pair: &[u8]) -> Option<(&str, CompactString)> {
     Some((name_of(pair)?, text))
 }
 
-/// Copies the wanted metrics, and gives their resources these attributes. Neighbours with the same resource get a common
-/// one: Java clients send one for each metric, and so the labels are written only once.
-pub(super) fn relabel(
-    data: &[u8],
-    labels: &[(&str, CompactString)],
-    is_wanted: impl Fn(&str) -> bool,
-) -> Option<Vec<u8>> {
-    let mut resources: Vec<(&[u8], Vec<u8>)> = Vec::new();
-    each(data, 1, |of_resource| {
-        let (resource, mut scopes) = (last(of_resource, 1)?.1, Vec::new());
-        each(of_resource, 2, |scope| {
-            let mut kept = Vec::new();
-            copy_fields(scope, 2, &is_wanted, &mut kept)?;
-            put(&mut scopes, 2, &kept);
-            Some(())
-        })?;
-        match resources.last_mut().filter(|(previous, _)| *previous == resource) {
-            Some((_, earlier)) => earlier.extend(scopes),
-            None => resources.push((resource, scopes)),
-        }
-        (resources.len() <= MOST_RESOURCES).then_some(())
-    })?;
-    let mut labelled = Vec::new();
-    for (resource, scopes) in resources {
-        let (mut attributes, mut of_resource) = (Vec::new(), Vec::new());
-        let is_free = |key: &str| labels.iter().all(|(label, _)| *label != key);
-        copy_fields(resource, 1, is_free, &mut attributes)?;
-        for (label, text) in labels {
-            put(&mut attributes, 1, &text_attribute(label, text));
-        }
-        put(&mut of_resource, 1, &attributes);
-        of_resource.extend(scopes);
-        put(&mut labelled, 1, &of_resource);
-    }
-    Some(labelled)
-}
-
-/// Maximum number of different resources in one push. Each gets a copy of the labels.
-const MOST_RESOURCES: usize = 100;
-
-/// Copies a message, but of the fields with this number only those whose name is kept.
-fn copy_fields(message: &[u8], number: u64, keeps: impl Fn(&str) -> bool, out: &mut Vec<u8>) -> Option<()> {
-    each_field(message, |field| {
-        if field.number != number || keeps(name_of(field.content)?) {
-            out.extend(field.whole);
+/// The attributes with which a client describes itself, such as its group. They are the same for all its metrics.
+pub(super) fn resource(data: &[u8]) -> Option<Vec<Attribute<'_>>> {
+    let mut attributes = Vec::new();
+    each(last(last(data, 1)?.1, 1)?.1, 1, |pair| {
+        if attributes.len() < MOST_ATTRIBUTES {
+            attributes.extend(Some(attribute(pair)?).filter(is_short));
         }
         Some(())
-    })
+    })?;
+    Some(attributes)
+}
+
+/// Encodes the points of one client. `labels` replace the client's attributes with the same keys.
+///
+/// No bytes of the client are copied unread, because a collector refuses the metrics of all clients in a request that it
+/// cannot parse.
+pub(super) fn encode(points: &[Point<'_>], resource: &[Attribute<'_>], labels: &[Attribute<'_>]) -> Vec<u8> {
+    let is_free = |(key, _): &&Attribute<'_>| labels.iter().all(|(label, _)| label != key);
+    let (mut attributes, mut scope) = (Vec::new(), Vec::new());
+    for (key, text) in resource.iter().filter(is_free).chain(labels) {
+        put(&mut attributes, 1, &text_attribute(key, text));
+    }
+    for point in points {
+        let mut fields = Vec::new();
+        for (number, bits) in [(2, point.times[0]), (3, point.times[1]), (4, point.value.to_bits())] {
+            fields.push((number << 3 | FIXED) as u8);
+            fields.extend(bits.to_le_bytes());
+        }
+        for (key, text) in point.attributes.iter().filter(is_free) {
+            put(&mut fields, 7, &text_attribute(key, text));
+        }
+        put(&mut scope, 2, &metric(point, &fields));
+    }
+    within(1, &[within(1, &attributes), within(2, &scope)].concat())
+}
+
+/// A gauge or a sum with one encoded point.
+fn metric(point: &Point<'_>, fields: &[u8]) -> Vec<u8> {
+    let (mut metric, mut data) = (within(1, point.name.as_bytes()), within(1, fields));
+    if point.is_sum {
+        let temporality = if point.is_delta { DELTA } else { CUMULATIVE };
+        data.extend([2 << 3, temporality, 3 << 3, point.is_counter.into()]);
+    }
+    put(&mut metric, if point.is_sum { 7 } else { 5 }, &data);
+    metric
+}
+
+/// A message with one field.
+pub(super) fn within(number: u64, content: &[u8]) -> Vec<u8> {
+    let mut message = Vec::new();
+    put(&mut message, number, content);
+    message
 }
 
 pub(super) fn text_attribute(key: &str, text: &str) -> Vec<u8> {
-    let (mut pair, mut value) = (Vec::new(), Vec::new());
-    put(&mut value, 1, text.as_bytes());
-    put(&mut pair, 1, key.as_bytes());
-    put(&mut pair, 2, &value);
-    pair
+    [within(1, key.as_bytes()), within(2, &within(1, text.as_bytes()))].concat()
 }
 
 /// Appends a field with a string or a message.

@@ -15,8 +15,6 @@ const MOST_BYTES: usize = 32 << 20;
 const MOST_BYTES_OF_CLIENT: usize = 2 << 20;
 /// The memory of a sample or a label besides its text.
 const OVERHEAD: usize = 48;
-/// Samples with a longer name, or a longer label, are dropped.
-const LONGEST_TEXT: usize = 300;
 /// A client is forgotten after three intervals without a push, but not before this time.
 const SHORTEST_STAY_MS: i64 = 60_000;
 /// The metrics of Kafka's clients begin with this.
@@ -72,15 +70,14 @@ pub(super) struct Value {
 /// Gives the points of a push their names and labels. This needs no lock.
 pub(super) fn updates(sender: &Sender<'_>, points: &[Point<'_>]) -> Vec<(Series, Value)> {
     let reserved = sender.labels();
-    let is_short = |point: &&Point<'_>| {
-        let texts = point.attributes.iter().flat_map(|(key, text)| [*key, text.as_str()]);
-        texts.chain([point.name]).all(|text| text.len() <= LONGEST_TEXT)
-    };
     let update = |point: &Point<'_>| {
         let labels = point.attributes.iter().map(|(key, text)| (plain(key), text.clone()));
         let mut labels: BTreeMap<_, _> = labels.collect();
-        labels.retain(|label, _| {
-            label.starts_with(char::is_alphabetic) && reserved.iter().all(|(taken, _)| label != taken)
+        // For Prometheus, an empty label is the same as none.
+        labels.retain(|label, text| {
+            !text.is_empty()
+                && label.starts_with(char::is_alphabetic)
+                && reserved.iter().all(|(taken, _)| label != taken)
         });
         // Without the prefix, a client could pass its metrics off as those of the broker.
         let prefix = if point.name.starts_with(STANDARD_PREFIX) {
@@ -96,7 +93,7 @@ pub(super) fn updates(sender: &Sender<'_>, points: &[Point<'_>]) -> Vec<(Series,
         let name = format!("{prefix}{}", plain(point.name));
         ((name.into(), labels.into_iter().collect()), value)
     };
-    points.iter().filter(is_short).map(update).collect()
+    points.iter().map(update).collect()
 }
 
 /// Replaces the characters that Prometheus does not allow in names.

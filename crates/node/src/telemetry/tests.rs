@@ -1,15 +1,10 @@
-use super::otlp::{points, put, relabel, text_attribute};
+use super::otlp::{encode, points, put, resource, text_attribute, within};
 use super::table::Sample;
 use super::*;
 use ottla_base::config::broker::HTTP_LISTENER;
 
 /// A push with one sum that counts since the last push.
 fn push(name: &str, attributes: &[(&str, &str)], value: i64) -> Vec<u8> {
-    let within = |number, content: &[u8]| {
-        let mut message = Vec::new();
-        put(&mut message, number, content);
-        message
-    };
     let mut point = [&[6 << 3 | 1][..], &value.to_le_bytes()].concat();
     for (key, text) in attributes {
         put(&mut point, 7, &text_attribute(key, text));
@@ -73,10 +68,16 @@ fn a_client_can_forge_neither_metrics_of_the_broker_nor_its_own_identity() {
         ["client_kafka_brokers_ principal=User:a a_b=2 1"]
     );
 
-    let forwarded = relabel(&forged, &sender.labels(), |_| true).unwrap();
-    let text = String::from_utf8_lossy(&forwarded);
-    assert!(text.contains("User:a") && !text.contains("User:forged"), "{text}");
-    assert_eq!(points(&forwarded, |_| true), points(&forged, |_| true));
+    let forwarded = encode(
+        &points(&forged, |_| true).unwrap(),
+        &resource(&forged).unwrap(),
+        &sender.labels(),
+    );
+    assert_eq!(resource(&forwarded), Some(sender.labels()));
+    assert_eq!(
+        points(&forwarded, |_| true),
+        points(&push("kafka_brokers\n", &attributes[1..], 1), |_| true)
+    );
 }
 
 #[test]
@@ -104,7 +105,7 @@ fn damaged_metrics_are_refused_without_a_panic() {
         for byte in 0..=u8::MAX {
             let mut damaged = whole.clone();
             damaged[length] = byte;
-            let _ = (points(&damaged, |_| true), relabel(&damaged, &[], |_| true));
+            let _ = (points(&damaged, |_| true), resource(&damaged));
         }
     }
 }
