@@ -21,6 +21,9 @@ use ottla_schema::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_schema::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
 use std::collections::BTreeSet;
 
+/// Maximum number of topics in the subscriptions of all members together. Each change of the group walks through them.
+const MOST_SUBSCRIBED: usize = 200_000;
+
 /// The result of a heartbeat.
 pub struct ShareHeartbeat {
     pub response: ShareGroupHeartbeatResponse,
@@ -131,6 +134,7 @@ impl ShareGroup {
             turn.set_timer(self.session(id), settings.session_timeout_ms);
         }
         let mut member = updated(&before, client, request);
+        self.check_subscription(&before, &member)?;
         let mut records = Vec::from_iter((member != before).then(|| self.member_record(id, Some(&member))));
         let mut revision = Revision::default();
         if member != before || self.settled_at != Some(turn.world.image.offset) {
@@ -205,6 +209,17 @@ impl ShareGroup {
                 member.previous_epoch
             )),
         }
+    }
+
+    /// Refuses a subscription that grows beyond the limit of the group.
+    fn check_subscription(&self, before: &Member, after: &Member) -> Result<(), ShareError> {
+        let count = |member: &Member| member.metadata.subscribed_topic_names.len();
+        let added = count(after).saturating_sub(count(before));
+        if added > 0 && self.membership.members.values().map(count).sum::<usize>() + added > MOST_SUBSCRIBED {
+            let message = format_compact!("The members of a share group may name at most {MOST_SUBSCRIBED} topics.");
+            return Err(ShareError::new(ErrorCode::InvalidRequest, message));
+        }
+        Ok(())
     }
 
     fn unknown(&self, member: &str) -> ShareError {

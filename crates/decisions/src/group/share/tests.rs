@@ -53,6 +53,24 @@ fn delete(driver: &mut Driver) -> ErrorCode {
 }
 
 #[test]
+fn the_subscriptions_of_a_group_are_limited() {
+    let mut driver = coordinator(1);
+    let codes = ["a", "b", "c"].map(|member| {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: member.into(),
+            subscribed_topic_names: Some((0..70_000).map(|number| number.to_string().into()).collect()),
+            ..Default::default()
+        };
+        match driver.run(Command::ShareHeartbeat(client(1), request)) {
+            Reply::ShareHeartbeat(result) => result.err().map(|error| error.code),
+            _ => panic!("not the reply to a heartbeat"),
+        }
+    });
+    assert_eq!(codes, [None, None, Some(ErrorCode::InvalidRequest)]);
+}
+
+#[test]
 fn partitions_are_assigned_once_they_have_a_state_and_shared_if_members_outnumber_them() {
     let mut driver = coordinator(2);
     assert_eq!(assigned(&mut driver, "a"), []);

@@ -5,7 +5,9 @@ use crate::group::streams::tasks::{Role, list};
 use crate::group::streams::topology::{Topology, inputs};
 use crate::group::streams::{Member, StreamsGroup};
 use crate::metadata::Image;
+use compact_str::CompactString;
 use ottla_schema::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl StreamsGroup {
     /// One entry for each member that has an endpoint. `speaker` is the member whose heartbeat the group has not stored
@@ -34,16 +36,17 @@ impl StreamsGroup {
 /// The partitions that the member's tasks in this role read. A topic may have fewer partitions than its subtopology has
 /// tasks.
 fn partitions(member: &Member, role: Role, topology: &Topology, image: &Image) -> Vec<TopicPartition> {
-    let mut read = Vec::new();
+    let mut read = BTreeMap::<&CompactString, BTreeSet<i32>>::new();
     for (id, tasks) in list(member.standing.assigned.keys(), role, |id, tasks| (id, tasks)) {
         let names = topology.subtopologies.get(id.as_str()).into_iter().flat_map(inputs);
-        read.extend(names.filter_map(|name| image.topic(name)).map(|topic| {
-            let existing = tasks.iter().copied().filter(|task| topic.partition(*task).is_some());
-            TopicPartition {
-                topic: topic.name.clone(),
-                partitions: existing.collect(),
-            }
-        }));
+        for topic in names.filter_map(|name| image.topic(name)) {
+            let existing = tasks.iter().filter(|task| topic.partition(**task).is_some());
+            read.entry(&topic.name).or_default().extend(existing);
+        }
     }
-    read
+    let entries = read.into_iter().map(|(topic, partitions)| TopicPartition {
+        topic: topic.clone(),
+        partitions: partitions.into_iter().collect(),
+    });
+    entries.collect()
 }

@@ -26,6 +26,8 @@ use std::sync::Arc;
 const MOST_TASKS: i64 = 50_000;
 /// Maximum number of tasks if each counts once per topic that it reads. It limits the list of endpoints in a response.
 const MOST_INPUTS: i64 = 250_000;
+/// A topic counts as one input for every so many bytes of its name.
+const BYTES_OF_INPUT: usize = 32;
 /// How many missing topics a status names.
 const MOST_NAMED: usize = 3;
 
@@ -276,7 +278,8 @@ impl<'a> Counting<'a> {
             let range = tasks.get(subtopology.subtopology_id.as_str());
             let count = range.map_or(0, |range| i64::from(range.count));
             all += count;
-            read += count * inputs(subtopology).count() as i64;
+            let weights = inputs(subtopology).map(|name| name.len().div_ceil(BYTES_OF_INPUT));
+            read += count * weights.sum::<usize>() as i64;
         }
         if all <= MOST_TASKS && read <= MOST_INPUTS {
             return Ok(());
