@@ -215,6 +215,31 @@ fn a_reset_takes_effect_although_an_earlier_consumer_is_still_connected() {
     }
 }
 
+#[test]
+fn a_new_group_of_the_same_name_gets_the_records_that_a_deleted_one_has_accepted() {
+    let folder = TestFolder::make();
+    let start = Start::on(folder.path()).set("share.coordinator.state.topic.num.partitions", "1");
+    let broker = start.start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    fill(&mut client);
+    coordinator(&mut client);
+    let mut consumers = Vec::new();
+    for member in ["a", "b"] {
+        rewind(&mut client);
+        let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), member);
+        assert_eq!(consumer.fetch(), [(0, 3, 1)]);
+        consumer.acknowledge(&[RELEASE, ACCEPT, ACCEPT, ACCEPT]);
+        consumers.push(consumer);
+        let delete = format!(
+            "share-groups --bootstrap-server 127.0.0.1:{} --delete --group g",
+            broker.port
+        );
+        assert!(tool::run(&delete).output.contains("was successful"));
+    }
+}
+
 /// One broker has the group's partition, and the other one its state.
 #[test]
 fn a_waiting_consumer_gets_the_records_of_one_whose_connection_ends() {

@@ -66,10 +66,10 @@ async fn answer(
     let storing = consumer.acknowledge(sharing, acknowledgements);
     let mut sources = Vec::new();
     if request.max_records > 0 && request.max_bytes > 0 {
-        sources.extend(partitions.into_iter().map(|at| {
+        sources.extend(partitions.into_iter().map(|(at, is_new)| {
             let lease = consumer.share_key(at).and_then(|key| sharing.open(&image, key));
             if let Ok(lease) = &lease
-                && update.epoch == OPEN
+                && is_new
             {
                 lease.check_again();
             }

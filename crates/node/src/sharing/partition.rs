@@ -50,6 +50,31 @@ struct State {
     next_expiry: Option<Uptime>,
 }
 
+/// What this leader has left in the share coordinator. A reset or a deletion of the group's offsets changes it.
+#[derive(Clone, Copy)]
+struct Trace {
+    start_offset: Offset,
+    state_epoch: i32,
+    /// Whether records after the start offset are done with. A new group may have the same offset and epoch, but not those.
+    has_finished_records: bool,
+}
+
+impl Trace {
+    fn of(state: &ShareState) -> Trace {
+        Trace {
+            start_offset: state.start_offset,
+            state_epoch: state.state_epoch,
+            has_finished_records: state.delivery_complete_count > 0,
+        }
+    }
+
+    /// A coordinator that does not count finished records reports -1.
+    fn is_in(self, stored: &ShareState) -> bool {
+        (stored.start_offset, stored.state_epoch) == (self.start_offset, self.state_epoch)
+            && !(self.has_finished_records && stored.delivery_complete_count == 0)
+    }
+}
+
 /// The next step of the task.
 enum Step {
     Check,
@@ -197,8 +222,7 @@ impl LedPartition {
         }
     }
 
-    /// Reads the state, and returns its start offset and epoch as they are stored now.
-    async fn load(&self, sharing: &Sharing) -> Result<(Offset, i32), ShareError> {
+    async fn load(&self, sharing: &Sharing) -> Result<Trace, ShareError> {
         let stored = sharing
             .states
             .ask(&self.key, StateOperation::Read(self.leader_epoch))
@@ -209,23 +233,28 @@ impl LedPartition {
             0
         };
         let mut loaded = SharePartition::new(&stored, self.leader_epoch, reset_to);
-        let mut start = stored.start_offset;
+        let mut trace = Trace::of(&stored);
+        if !stored.batches.is_empty() {
+            // Only the summary has the number of finished records.
+            let summary = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
+            trace.has_finished_records = Trace::of(&summary).has_finished_records;
+        }
         // The offset at which a group begins is stored first. Otherwise a failure would skip records that were delivered.
         if let Some(change) = loaded.take_changes() {
-            start = change.start_offset;
+            trace = Trace::of(&change);
             sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
         }
         if let Ok(records) = &mut self.state.lock().records {
             *records = Some(loaded);
         }
         self.wake();
-        Ok((start, stored.state_epoch))
+        Ok(trace)
     }
 
-    /// Fails if the stored start offset or state epoch is not the one that this share partition has left there.
-    async fn check(&self, sharing: &Sharing, expected: (Offset, i32)) -> Result<(), ShareError> {
+    /// Fails if the stored state is not the one that this share partition has left there.
+    async fn check(&self, sharing: &Sharing, expected: Trace) -> Result<(), ShareError> {
         let stored = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
-        if (stored.start_offset, stored.state_epoch) == expected {
+        if expected.is_in(&stored) {
             Ok(())
         } else {
             Err(ErrorCode::FencedStateEpoch.into())
@@ -246,7 +275,7 @@ impl LedPartition {
                     if sharing.host.clock.uptime() > trusted_until {
                         self.check(sharing, stored).await?;
                     }
-                    stored = (change.start_offset, change.state_epoch);
+                    stored = Trace::of(&change);
                     sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
                     trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
                     self.stored

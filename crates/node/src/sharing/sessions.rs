@@ -93,15 +93,15 @@ impl Sharing {
         }
     }
 
-    /// Opens or continues the session of a ShareFetch, and returns the partitions to read. They are rotated from request to
-    /// request, so that each gets its turn to come first.
+    /// Opens or continues the session of a ShareFetch, and returns the partitions to read, each with whether the session
+    /// begins to read it now. They are rotated from request to request, so that each gets its turn to come first.
     pub fn update_session(
         &self,
         key: &MemberKey,
         update: &SessionUpdate,
         connection: &SessionsOfConnection,
         image: &Image,
-    ) -> Result<Vec<TopicPartition>, ErrorCode> {
+    ) -> Result<Vec<(TopicPartition, bool)>, ErrorCode> {
         let most = (self.host.config)().values().int("group.share.max.share.sessions");
         let mut sessions = self.sessions.lock();
         if update.epoch == OPEN {
@@ -125,7 +125,10 @@ impl Sharing {
             .iter()
             .for_each(|at| _ = partitions.entry(*at).or_default());
         update.forgotten.iter().for_each(|at| _ = partitions.remove(at));
-        let mut all: Vec<_> = partitions.keys().copied().collect();
+        let mut all: Vec<_> = partitions
+            .iter()
+            .map(|(at, entry)| (*at, entry.lease.is_none()))
+            .collect();
         let mut unknown = 0;
         partitions.retain(|(topic_id, index), _| {
             let exists = image.partition(*topic_id, *index).is_some();

@@ -10,6 +10,7 @@ use ottla_base::types::{ErrorCode, NodeId, Offset};
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, TOPIC, state_batches};
 use ottla_remote::peers::broker::RemoteBroker;
 use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::{Message, Request};
 use ottla_schema::{
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
@@ -38,7 +39,8 @@ const LATEST: i64 = -1;
 pub struct StateClient {
     host: Host,
     here: Arc<ShareCoordinators>,
-    brokers: Mutex<HashMap<NodeId, Arc<Pool>>>,
+    /// By broker, and by whether they carry dead letters. A quota may delay those, which must not delay the states.
+    brokers: Mutex<HashMap<(NodeId, bool), Arc<Pool>>>,
 }
 
 /// The connections to one broker.
@@ -197,7 +199,8 @@ impl StateClient {
             let (permits, idle) = (Semaphore::new(CONNECTIONS), Mutex::default());
             Arc::new(Pool { permits, idle })
         };
-        let pool = self.brokers.lock().entry(broker).or_insert_with(new_pool).clone();
+        let key = (broker, Q::KEY == ProduceRequest::KEY);
+        let pool = self.brokers.lock().entry(key).or_insert_with(new_pool).clone();
         let sending = async {
             let _permit = pool.permits.acquire().await.ok()?;
             let idle = pool.idle.lock().pop();
