@@ -10,7 +10,6 @@
 //!     until PATH = JSON                        repeats the latest request until the response has this value
 //! ```
 //! Lines that begin with a space continue the line before. `$v` is the version, and `$VARIABLE` a saved value.
-//! Lines that begin with a blank continue the one before. `$v` is the version, `$VARIABLE` what was saved.
 
 use crate::codec;
 use crate::connection::{Answer, Connection};

@@ -62,9 +62,11 @@ async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<()
     };
     let mut lines = line(["GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "START-OFFSET", "LAG"]);
     for (partition, found) in &offsets {
-        let shown = |number: i64| match number >= 0 && found.start_offset >= 0 {
-            true => number.to_string(),
-            false => "-".to_owned(),
+        let is_known = |number: &i64| *number >= 0 && found.start_offset >= 0;
+        let shown = |number| {
+            Some(number)
+                .filter(is_known)
+                .map_or("-".to_owned(), |number| number.to_string())
         };
         let [epoch, start, lag] = [found.leader_epoch.into(), found.start_offset, found.lag].map(shown);
         lines += &line([id, &partition.topic, &partition.index.to_string(), &epoch, &start, &lag]);

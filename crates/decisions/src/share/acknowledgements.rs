@@ -128,16 +128,16 @@ impl SharePartition {
         }
         let runs = self.runs.range(..offsets.end).rev();
         let mut runs = runs.take_while(|(_, run)| run.end > offsets.start);
-        match runs
-            .find(|(_, run)| !run.is_held_by(member))
-            .map(|(_, run)| &run.delivery)
-        {
-            None => Ok(()),
-            Some(Delivery::Acquired(..)) => Err(invalid_state("Member is not the owner of batch record")),
-            Some(_) => Err(invalid_state(
-                "The batch cannot be acknowledged. The batch is not in the acquired state.",
-            )),
-        }
+        let Some((_, foreign)) = runs.find(|(_, run)| !run.is_held_by(member)) else {
+            return Ok(());
+        };
+        let is_single = offsets.end - offsets.start == 1;
+        Err(invalid_state(match (&foreign.delivery, is_single) {
+            (Delivery::Acquired(..), true) => "Member is not the owner of offset",
+            (Delivery::Acquired(..), false) => "Member is not the owner of batch record",
+            (_, true) => "The offset cannot be acknowledged. The offset is not acquired.",
+            (_, false) => "The batch cannot be acknowledged. The batch is not in the acquired state.",
+        }))
     }
 }
 

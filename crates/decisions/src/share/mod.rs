@@ -78,11 +78,14 @@ impl ShareError {
         ShareError { code, message }
     }
 
-    /// The error code and the error message of a response.
+    /// The error code and the error message of a response. An empty message is sent as null.
     pub fn fields<T>(result: &Result<T, ShareError>) -> (i16, Option<CompactString>) {
         match result {
             Ok(_) => (0, None),
-            Err(error) => (error.code.code(), Some(error.message.clone())),
+            Err(error) => (
+                error.code.code(),
+                Some(error.message.clone()).filter(|text| !text.is_empty()),
+            ),
         }
     }
 }

@@ -110,7 +110,8 @@ impl<'a> ShareConsumer<'a> {
     ) -> impl Future<Output = BTreeMap<TopicPartition, Result<(), ShareError>>> + use<> {
         let apply = |(at, parsed): (_, Result<Vec<Acknowledgement>, ErrorCode>)| {
             let applied = || -> Result<Option<Storing>, ShareError> {
-                let (parsed, key) = (parsed?, self.share_key(at)?);
+                let parsed = parsed.map_err(|code| ShareError::new(code, ""))?;
+                let key = self.share_key(at)?;
                 let acknowledge = || sharing.acknowledge(&key, &self.key.member, &parsed, &self.settings);
                 (!parsed.is_empty()).then(acknowledge).transpose()
             };
