@@ -234,9 +234,10 @@ impl Hanging {
             // With replicas, the marker or the coordinator's record may come from a broker with another clock. Then
             // their timestamps cannot be compared.
             last_marker: producer.last_marker.filter(|_| has_one_clock),
-            markers_kept_since: match settings.batches.compacted {
-                true => self.clock.now().saturating_sub(settings.delete_retention_ms),
-                false => Timestamp::MIN,
+            markers_kept_since: if settings.batches.compacted {
+                self.clock.now().saturating_sub(settings.delete_retention_ms)
+            } else {
+                Timestamp::MIN
             },
             began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),

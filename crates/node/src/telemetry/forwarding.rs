@@ -3,7 +3,8 @@
 //! Pushes never wait for the collector. If it is slow or gone, their metrics are dropped.
 
 use ottla_base::locks::Mutex;
-use ottla_base::{system, web};
+use ottla_base::system;
+use ottla_base::web;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
