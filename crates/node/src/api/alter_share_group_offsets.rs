@@ -6,6 +6,7 @@ use crate::handling::share_states::change_partitions;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
+use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{PartitionSet, PartitionsChange};
@@ -106,6 +107,7 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
     )
     .await?
     .epoch;
+    let began = Instant::now();
     for (topic_id, partitions) in offsets.values_mut() {
         for (index, offset) in partitions {
             let Ok(start_offset) = *offset else { continue };
@@ -116,7 +118,7 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
             if let Err(error) = coordinators
                 .sharing
                 .states
-                .ask(&ShareKey::new(group, *topic_id, *index), operation)
+                .ask_since(began, &ShareKey::new(group, *topic_id, *index), operation)
                 .await
             {
                 *offset = Err(error);

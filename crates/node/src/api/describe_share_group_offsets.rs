@@ -1,10 +1,12 @@
 //! DescribeShareGroupOffsets (key 90, v0–1): the start offsets of a share group's partitions, and from v1 on their lag.
 
 use crate::handling::once::each_once;
+use crate::handling::share_consumers::MOST_PARTITIONS;
 use crate::handling::share_states::change_partitions;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
+use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::PartitionsChange;
@@ -25,14 +27,20 @@ pub async fn handle(
     coordinators: &Coordination,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let (mut groups, mut seen) = (Vec::new(), HashSet::new());
+    let (mut groups, mut seen, began) = (Vec::new(), HashSet::new(), Instant::now());
+    let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
+    let is_too_large = topics.map(|topic| topic.partitions.len()).sum::<usize>() > MOST_PARTITIONS;
     for group in request
         .groups
         .into_iter()
         .filter(|group| seen.insert(group.group_id.clone()))
     {
         let group_id = group.group_id.clone();
-        let topics = describe(cx, metadata, coordinators, group).await;
+        let topics = if is_too_large {
+            Err(ErrorCode::InvalidRequest)
+        } else {
+            describe(cx, metadata, coordinators, group, began).await
+        };
         groups.push(DescribedGroup {
             group_id,
             error_code: topics.as_ref().err().map_or(0, |error| error.code()),
@@ -51,6 +59,7 @@ async fn describe(
     metadata: &Metadata,
     coordinators: &Coordination,
     group: WantedGroup,
+    began: Instant,
 ) -> Result<Vec<DescribedTopic>, ErrorCode> {
     metadata.check_share_groups()?;
     if !cx.allows(Operation::Describe, Resource::Group(&group.group_id)) {
@@ -79,7 +88,7 @@ async fn describe(
         let topic = image.topic(&topic_name).filter(|_| is_visible);
         for index in each_once(indexes) {
             partitions.push(match topic.filter(|topic| topic.partition(index).is_some()) {
-                Some(topic) => offsets(coordinators, ShareKey::new(id, topic.id, index)).await,
+                Some(topic) => offsets(coordinators, ShareKey::new(id, topic.id, index), began).await,
                 None if is_visible => unknown(index, Ok(())),
                 None => unknown(index, Err(ErrorCode::TopicAuthorizationFailed.into())),
             });
@@ -93,9 +102,9 @@ async fn describe(
     Ok(topics)
 }
 
-async fn offsets(coordinators: &Coordination, key: ShareKey) -> DescribedPartition {
+async fn offsets(coordinators: &Coordination, key: ShareKey, began: Instant) -> DescribedPartition {
     let states = &coordinators.sharing.states;
-    let state = match states.ask(&key, StateOperation::ReadSummary).await {
+    let state = match states.ask_since(began, &key, StateOperation::ReadSummary).await {
         Ok(state) => state,
         // Kafka hides this error, which makes the partition look as if it had never been read.
         Err(error) => return unknown(key.partition, Err(error)),

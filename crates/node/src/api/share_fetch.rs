@@ -4,7 +4,9 @@
 //! the response waits for both.
 
 use crate::handling::leaders::Leaders;
-use crate::handling::share_consumers::{ShareConsumer, acknowledgements, by_topic, check_member, leader_hint};
+use crate::handling::share_consumers::{
+    MOST_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, leader_hint,
+};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use crate::sharing::{self, CLOSE, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition};
@@ -46,6 +48,10 @@ async fn answer(
     let (sharing, image) = (&coordinators.sharing, metadata.image());
     let key = check_member(cx, metadata, request.group_id.as_deref(), request.member_id.as_deref())?;
     let mut acknowledgements = acknowledgements!(request)?;
+    let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
+    if forgotten.sum::<usize>() > MOST_PARTITIONS {
+        return Err(ErrorCode::InvalidRequest);
+    }
     let update = session_update(request, acknowledgements.keys().copied().collect());
     acknowledgements.retain(|_, parsed| !parsed.as_ref().is_ok_and(Vec::is_empty));
     let wants_records = [

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, HashMap};
 
 /// Maximum length of a member id: that of a UUID with dashes.
 const LONGEST_MEMBER_ID: usize = 36;
+/// In bytes. Each share partition that a consumer reads keeps copies of the group id.
+const LONGEST_GROUP_ID: usize = 255;
 
 /// The acknowledgements in a request, by partition. If a partition is named twice, its last entry counts.
 pub type Acknowledgements = BTreeMap<TopicPartition, Result<Vec<Acknowledgement>, ErrorCode>>;
@@ -62,6 +64,9 @@ pub fn check_member(
     let group = group.ok_or(ErrorCode::InvalidRequest)?;
     if !cx.allows(Operation::Read, Resource::Group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    if group.len() > LONGEST_GROUP_ID {
+        return Err(ErrorCode::InvalidGroupId);
     }
     let member = member.filter(|member| (1..=LONGEST_MEMBER_ID).contains(&member.chars().count()));
     Ok(MemberKey {

@@ -74,7 +74,21 @@ impl StateClient {
 
     /// Runs an operation at the coordinator of a share partition. Each operation may be repeated without harm.
     pub async fn ask(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
-        let (until, mut pause) = (Instant::now() + RETRY_FOR, FIRST_PAUSE);
+        self.ask_since(Instant::now(), key, operation).await
+    }
+
+    /// Like `ask`, for one of many operations of a request that began at this time. They share the time for repetitions,
+    /// and all fail once twice that time has passed.
+    pub async fn ask_since(
+        &self,
+        began: Instant,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        let (until, mut pause) = (began + RETRY_FOR, FIRST_PAUSE);
+        if Instant::now() > until + RETRY_FOR {
+            return Err(ErrorCode::RequestTimedOut.into());
+        }
         loop {
             match self.ask_once(key, operation.clone()).await {
                 Err(error) if is_transient(error.code) && Instant::now() < until => sleep(pause).await,
