@@ -40,22 +40,17 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGr
 }
 
 async fn delete(coordinators: &Coordination, id: &CompactString) -> Result<DeletableGroupResult, ErrorCode> {
-    // After these errors, the deletion itself gives the answer. It refuses a share group that still has states.
-    let passing = [
-        ErrorCode::GroupIdNotFound,
-        ErrorCode::InvalidGroupId,
-        ErrorCode::CoordinatorLoadInProgress,
-    ];
-    // The states of a share group go first, because the group is the only record of them.
-    match delete_states(coordinators, id, None)
-        .await
-        .and_then(|topics| topics.into_values().collect())
-    {
-        Err(error) if !passing.contains(&error.code) => Err(error.code),
-        Ok(()) | Err(_) => {
-            coordinators
-                .of_group(id, Command::Delete(id.clone()), only!(Delete))
-                .await
-        }
+    let attempt = || coordinators.of_group(id, Command::Delete(id.clone()), only!(Delete));
+    let first = attempt().await?;
+    if first.error_code != ErrorCode::NonEmptyGroup.code() {
+        return Ok(first);
+    }
+    // A share group is also refused while it has states. They go first, because the group is the only record of them.
+    let deleted = delete_states(coordinators, id, None).await;
+    match deleted.and_then(|topics| topics.into_values().collect()) {
+        Ok(()) => attempt().await,
+        // It is no share group.
+        Err(error) if error.code == ErrorCode::GroupIdNotFound => Ok(first),
+        Err(error) => Err(error.code),
     }
 }
