@@ -69,7 +69,8 @@ macro_rules! share_state_batches {
 pub use share_state_batches as state_batches;
 
 /// Merges batches into a sorted list without overlaps, and drops what lies below `start_offset`. Where batches overlap,
-/// the higher delivery count wins, and then the higher state. So the order of writes does not matter.
+/// a state that ends the deliveries wins, then the higher delivery count, and then the higher state. So the order of writes
+/// does not matter.
 pub(super) fn merge<'a>(batches: impl IntoIterator<Item = &'a StateBatch>, start_offset: Offset) -> Vec<StateBatch> {
     // The offsets at which a batch begins (+1) and ends (-1), each with its rank.
     let mut edges = Vec::new();
@@ -79,14 +80,18 @@ pub(super) fn merge<'a>(batches: impl IntoIterator<Item = &'a StateBatch>, start
             batch.last_offset.saturating_add(1),
         );
         if first < end {
-            let rank = (batch.delivery_count, batch.delivery_state);
+            let rank = (
+                batch.delivery_state >= ACKNOWLEDGED,
+                batch.delivery_count,
+                batch.delivery_state,
+            );
             edges.extend([(first, 1, rank), (end, -1, rank)]);
         }
     }
     edges.sort_unstable();
-    let (mut merged, mut open, mut from) = (Vec::<StateBatch>::new(), BTreeMap::<(i16, i8), i32>::new(), 0);
+    let (mut merged, mut open, mut from) = (Vec::<StateBatch>::new(), BTreeMap::<(bool, i16, i8), i32>::new(), 0);
     for (at, change, rank) in edges {
-        if let Some((&(delivery_count, delivery_state), _)) = open.last_key_value().filter(|_| at > from) {
+        if let Some((&(_, delivery_count, delivery_state), _)) = open.last_key_value().filter(|_| at > from) {
             let continues = |last: &&mut StateBatch| {
                 last.last_offset + 1 == from
                     && (last.delivery_count, last.delivery_state) == (delivery_count, delivery_state)
@@ -109,4 +114,21 @@ pub(super) fn merge<'a>(batches: impl IntoIterator<Item = &'a StateBatch>, start
         }
     }
     merged
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_release_with_a_higher_count_does_not_undo_an_acceptance() {
+        let batch = |delivery_state, delivery_count| StateBatch {
+            first_offset: 1,
+            last_offset: 1,
+            delivery_state,
+            delivery_count,
+        };
+        let (released, accepted) = (batch(AVAILABLE, 2), batch(ACKNOWLEDGED, 1));
+        assert_eq!(merge([&released, &accepted], 0), [accepted]);
+    }
 }
