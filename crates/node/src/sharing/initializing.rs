@@ -4,7 +4,7 @@
 use crate::coordinator::groups::GroupCoordinators;
 use crate::sharing::Sharing;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId};
+use ottla_base::types::ErrorCode;
 use ottla_decisions::group::{Command, PartitionSet, PartitionsChange, Reply, SharePartitions};
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
 use std::sync::Arc;
@@ -73,10 +73,13 @@ impl Sharing {
     ) -> (PartitionSet, Option<ShareError>) {
         let (mut done, mut failure) = (PartitionSet::new(), None);
         for (topic_id, partitions) in &wanted.partitions {
-            let is_new = |index: &&PartitionId| !known.get(topic_id).is_some_and(|known| known.contains(index));
-            for partition in partitions.iter().filter(is_new) {
+            for partition in partitions {
                 let key = ShareKey::new(group, *topic_id, *partition);
-                match self.initialize_one(&key, wanted.epoch, failure.is_none()).await {
+                let is_known = known.get(topic_id).is_some_and(|known| known.contains(partition));
+                match self
+                    .initialize_one(&key, wanted.epoch, is_known, failure.is_none())
+                    .await
+                {
                     Ok(()) => drop(done.entry(*topic_id).or_default().insert(*partition)),
                     Err(error) => failure = Some(error),
                 }
@@ -85,8 +88,16 @@ impl Sharing {
         (done, failure)
     }
 
+    /// A state that `is_known` to the group may be in use, so it is created only if it is missing.
+    ///
     /// Without `may_wait`, a coordinator that is not available is not asked again, so that it does not hold up the others.
-    async fn initialize_one(&self, key: &ShareKey, state_epoch: i32, may_wait: bool) -> Result<(), ShareError> {
+    async fn initialize_one(
+        &self,
+        key: &ShareKey,
+        state_epoch: i32,
+        is_known: bool,
+        may_wait: bool,
+    ) -> Result<(), ShareError> {
         let ask = async |operation| {
             if may_wait {
                 self.states.ask(key, operation).await
@@ -96,7 +107,8 @@ impl Sharing {
         };
         // The group may have lost the record that names this state. A new state would skip or repeat records.
         let stored = ask(StateOperation::ReadSummary).await?;
-        if stored.start_offset >= 0 || stored.state_epoch > state_epoch {
+        let newest_replaced = if is_known { 0 } else { state_epoch };
+        if stored.start_offset >= 0 || stored.state_epoch > newest_replaced {
             return Ok(());
         }
         let start_offset = -1;

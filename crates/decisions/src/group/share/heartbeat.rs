@@ -23,11 +23,13 @@ use std::collections::BTreeSet;
 
 /// Maximum number of topics in the subscriptions of all members together. Each change of the group walks through them.
 const MOST_SUBSCRIBED: usize = 200_000;
+/// How often the states of a group with members are checked.
+const CHECK_INTERVAL_MS: i64 = 300_000;
 
 /// The result of a heartbeat.
 pub struct ShareHeartbeat {
     pub response: ShareGroupHeartbeatResponse,
-    /// The partitions whose states the broker has to create now.
+    /// The partitions whose states the broker has to create now, unless they exist.
     pub to_initialize: SharePartitions,
 }
 
@@ -84,7 +86,7 @@ impl Groups {
 
 fn check(request: &Request) -> Result<(), ShareError> {
     let is_blank = |text: &str| text.trim().is_empty();
-    let has_topics = request.subscribed_topic_names.iter().flatten().next().is_some();
+    let topics = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let fault = [
         (is_blank(&request.member_id), "MemberId can't be empty."),
         (is_blank(&request.group_id), "GroupId can't be empty."),
@@ -93,10 +95,11 @@ fn check(request: &Request) -> Result<(), ShareError> {
             "RackId can't be empty.",
         ),
         (
-            request.member_epoch == JOIN && !has_topics,
+            request.member_epoch == JOIN && topics == 0,
             "SubscribedTopicNames must be set in first request.",
         ),
         (request.member_epoch < LEAVE, "MemberEpoch is invalid."),
+        (topics > MOST_SUBSCRIBED, "SubscribedTopicNames is too long."),
     ];
     match fault.into_iter().find(|(applies, _)| *applies) {
         Some((_, message)) => Err(ShareError::new(ErrorCode::InvalidRequest, message)),
@@ -162,6 +165,14 @@ impl ShareGroup {
         write(turn, records)?;
         if !revision.to_initialize.partitions.is_empty() {
             self.initializing_until = initialization_deadline(turn);
+            self.next_check = self.initializing_until;
+        } else if turn.world.uptime >= self.next_check {
+            // A former coordinator may have deleted a state too late, or a power failure may have lost it.
+            self.next_check = turn.world.uptime + CHECK_INTERVAL_MS;
+            revision.to_initialize = SharePartitions {
+                epoch: self.membership.epoch,
+                partitions: self.partitions.initialized.clone(),
+            };
         }
         turn.set_timer(self.session(id), settings.session_timeout_ms);
         let wants_assignment = request.member_epoch == JOIN || request.subscribed_topic_names.is_some();

@@ -59,6 +59,8 @@ pub struct ShareGroup {
     settled_at: Option<Offset>,
     /// Until this time, the partitions that are being initialized are not asked for again.
     initializing_until: Uptime,
+    /// From this time on, a heartbeat has the broker check that the initialized partitions still have their states.
+    next_check: Uptime,
 }
 
 impl ShareGroup {
@@ -70,6 +72,7 @@ impl ShareGroup {
             hashes: TopicHashes::default(),
             settled_at: None,
             initializing_until: Uptime::default(),
+            next_check: Uptime::default(),
         }
     }
 

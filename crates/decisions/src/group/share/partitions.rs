@@ -118,6 +118,8 @@ impl StatePartitions {
             self.deleting.extend(set.keys().copied().filter(is_wanted));
             set.retain(|topic_id, _| !is_wanted(topic_id));
         }
+        // The share coordinators remove the states of deleted topics by themselves.
+        self.deleting.retain(|topic_id| image.topic_by_id(*topic_id).is_some());
         let topics = self.deleting.iter().copied().filter(is_wanted);
         let topics = topics.filter_map(|topic_id| image.topic_by_id(topic_id));
         topics
@@ -127,9 +129,9 @@ impl StatePartitions {
 }
 
 impl ShareGroup {
-    /// Whether some partition has a state that is not being deleted. Then the group cannot be deleted.
+    /// Whether some partition may have a state. Then the group cannot be deleted.
     pub(in crate::group) fn has_states(&self) -> bool {
-        !self.partitions.initializing.is_empty() || !self.partitions.initialized.is_empty()
+        self.partitions != StatePartitions::default()
     }
 
     fn change_partitions(
@@ -185,6 +187,8 @@ impl Groups {
         match (self.share(id), &change) {
             (Ok(Some(group)), _) => group.change_partitions(turn, change),
             (_, PartitionsChange::List) => Ok(SharePartitions::default()),
+            // A reset without any valid partition creates no group.
+            (Ok(None), PartitionsChange::Initialized(done)) if done.is_empty() => Ok(SharePartitions::default()),
             (Ok(None), PartitionsChange::BeginReset(_)) => ShareGroup::new(id.clone()).change_partitions(turn, change),
             (Ok(None), _) => Err(not_found(id)),
             (Err(error), _) => Err(error),

@@ -53,6 +53,16 @@ fn delete(driver: &mut Driver) -> ErrorCode {
 }
 
 #[test]
+fn the_states_of_a_group_are_checked_again_after_a_while() {
+    let mut driver = coordinator(2);
+    assigned(&mut driver, "a");
+    let checks = |driver: &mut Driver| !beat(driver, "a", 0).unwrap().to_initialize.partitions.is_empty();
+    assert!(!checks(&mut driver));
+    driver.sleep(30_000);
+    assert_eq!([checks(&mut driver), checks(&mut driver)], [true, false]);
+}
+
+#[test]
 fn the_subscriptions_of_a_group_are_limited() {
     let mut driver = coordinator(1);
     let codes = ["a", "b", "c"].map(|member| {
@@ -127,6 +137,13 @@ fn a_share_group_is_deleted_only_without_members_and_after_its_states() {
             Ok(1)
         );
     }
+    assert_eq!(
+        delete(&mut driver),
+        ErrorCode::NonEmptyGroup,
+        "the states are still there"
+    );
+    let topics = change(&mut driver, PartitionsChange::BeginDelete(None)).unwrap();
+    change(&mut driver, PartitionsChange::Deleted(topics.into_keys().collect())).unwrap();
     assert_eq!(delete(&mut driver), ErrorCode::None);
     driver.reload();
     assert_eq!(delete(&mut driver), ErrorCode::GroupIdNotFound);

@@ -169,12 +169,12 @@ fn endpoints_are_sent_when_the_tasks_behind_one_have_changed() {
         });
         Some(entries.collect::<Vec<_>>().join(", "))
     };
-    assert_eq!(endpoints(&world.send(at("a"))).unwrap(), "a: t[0, 1] short[0]");
+    assert_eq!(endpoints(&world.send(at("a"))).unwrap(), "a: short[0] t[0, 1]");
     assert_eq!(endpoints(&world.send(beat("a", 2))), None);
     world.send(at("b"));
     world.send(owning("a", 2, &[0], &[]));
     let response = world.send(beat("b", 3));
-    assert_eq!(endpoints(&response).unwrap(), "a: t[0] short[0], b: t[1] short[]");
+    assert_eq!(endpoints(&response).unwrap(), "a: short[0] t[0], b: short[] t[1]");
     let informed = Request {
         endpoint_information_epoch: response.endpoint_information_epoch,
         ..beat("b", 3)
