@@ -4,12 +4,18 @@
 
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;
+use crate::session::memory::LARGE_FRAME;
 use crate::session::telemetry::Subscription;
 use crate::telemetry::Sender;
+use ottla_base::blocking::may_take_long;
 use ottla_base::record::compress::{Codec, decompress};
 use ottla_base::types::ErrorCode;
 use ottla_schema::push_telemetry_request::PushTelemetryRequest;
 use ottla_schema::push_telemetry_response::PushTelemetryResponse;
+use tokio::sync::Semaphore;
+
+/// Large pushes are read one at a time. A small request may contain one, because it is compressed.
+static LARGE_PUSH: Semaphore = Semaphore::const_new(1);
 
 pub async fn handle(
     cx: &Context,
@@ -18,12 +24,20 @@ pub async fn handle(
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
     PushTelemetryResponse {
-        error_code: push(cx, process, metadata, &request).err().map_or(0, ErrorCode::code),
+        error_code: push(cx, process, metadata, &request)
+            .await
+            .err()
+            .map_or(0, ErrorCode::code),
         ..PushTelemetryResponse::default()
     }
 }
 
-fn push(cx: &Context, process: &Process, metadata: &Metadata, request: &PushTelemetryRequest) -> Result<(), ErrorCode> {
+async fn push(
+    cx: &Context,
+    process: &Process,
+    metadata: &Metadata,
+    request: &PushTelemetryRequest,
+) -> Result<(), ErrorCode> {
     let subscription = Subscription::of(cx, &metadata.image(), request.client_instance_id);
     let most_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
     let (reporter, now) = (&cx.peer.reporter, process.clock.uptime());
@@ -41,5 +55,10 @@ fn push(cx: &Context, process: &Process, metadata: &Metadata, request: &PushTele
         interval_ms: subscription.interval_ms,
         connection,
     };
-    process.client_metrics.export(&sender, &metrics, now)
+    let export = || process.client_metrics.export(&sender, &metrics, now);
+    if metrics.len() <= LARGE_FRAME {
+        return export();
+    }
+    let _turn = LARGE_PUSH.acquire().await;
+    may_take_long(export)
 }

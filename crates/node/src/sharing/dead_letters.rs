@@ -71,13 +71,15 @@ pub(super) async fn forward(sharing: &Sharing, partition: &Arc<LedPartition>) {
 async fn send(
     sharing: &Sharing,
     partition: &Arc<LedPartition>,
-    letters: &[DeadLetter],
+    mut letters: &[DeadLetter],
 ) -> Result<usize, (usize, String)> {
     let (key, host, until) = (&partition.key, &sharing.host, Instant::now() + RETRY_FOR);
-    let all_fail = |why: String| (letters.len(), why);
+    let (all, mut may_copy) = (letters.len(), true);
+    let all_fail = |why: String| (all, why);
     loop {
         let image = host.published.image();
-        let target = DeadLetterTopic::of(&key.group, &image, &(host.config)()).map_err(all_fail)?;
+        let mut target = DeadLetterTopic::of(&key.group, &image, &(host.config)()).map_err(all_fail)?;
+        target.copies_records &= may_copy;
         let source = image.topic_by_id(key.topic_id);
         let source = source.ok_or_else(|| all_fail("the topic was deleted".into()))?;
         let (count, written) = match image.topic(&target.name) {
@@ -100,9 +102,20 @@ async fn send(
         match written {
             Ok(()) => return Ok(count),
             Err(error) if is_transient(error) && Instant::now() < until => sleep(PAUSE).await,
+            // One record must not cost the others their letters.
+            Err(error) if is_of_content(error) && count > 1 => letters = letters.get(..count / 2).unwrap_or_default(),
+            Err(error) if is_of_content(error) && may_copy => may_copy = false,
             Err(error) => return Err((count, error.name().to_string())),
         }
     }
+}
+
+/// Whether the topic may accept a smaller batch, or one without copied records.
+fn is_of_content(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord
+    )
 }
 
 /// Builds a batch of letters. That may read from the disk.

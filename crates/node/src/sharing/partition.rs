@@ -261,8 +261,26 @@ impl LedPartition {
         }
     }
 
+    /// Ends a share partition that is loading when its last lease is dropped. Otherwise loads could pile up.
+    async fn until_unused(&self) {
+        let end_if_unused = || {
+            let mut state = self.state.lock();
+            if state.leases == 0 {
+                state.records = Err(ErrorCode::UnknownTopicOrPartition.into());
+            }
+            state.leases == 0
+        };
+        while !end_if_unused() {
+            self.has_work.notified().await;
+        }
+    }
+
     async fn try_to_serve(&self, sharing: &Sharing) -> Result<(), ShareError> {
-        let mut stored = self.load(sharing).await?;
+        let mut stored = tokio::select! {
+            biased;
+            loaded = self.load(sharing) => loaded?,
+            () = self.until_unused() => return Ok(()),
+        };
         let mut trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
         loop {
             match self.next_step(sharing) {

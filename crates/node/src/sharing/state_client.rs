@@ -10,7 +10,6 @@ use ottla_base::types::{ErrorCode, NodeId, Offset};
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, TOPIC, state_batches};
 use ottla_remote::peers::broker::RemoteBroker;
 use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::{Message, Request};
 use ottla_schema::{
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
@@ -30,7 +29,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// Time limit for one request to another broker.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// Maximum number of connections to one broker. Each carries one request at a time.
+/// Maximum number of connections in one pool. Each carries one request at a time.
 const CONNECTIONS: usize = 16;
 /// In ListOffsets, this timestamp asks for the high watermark.
 const LATEST: i64 = -1;
@@ -39,11 +38,11 @@ const LATEST: i64 = -1;
 pub struct StateClient {
     host: Host,
     here: Arc<ShareCoordinators>,
-    /// By broker, and by whether they carry dead letters. A quota may delay those, which must not delay the states.
-    brokers: Mutex<HashMap<(NodeId, bool), Arc<Pool>>>,
+    /// By broker and API key, so that acknowledgements wait neither for loads nor for throttled dead letters.
+    brokers: Mutex<HashMap<(NodeId, i16), Arc<Pool>>>,
 }
 
-/// The connections to one broker.
+/// The connections to one broker for one kind of request.
 struct Pool {
     permits: Semaphore,
     idle: Mutex<Vec<RemoteBroker>>,
@@ -213,7 +212,7 @@ impl StateClient {
             let (permits, idle) = (Semaphore::new(CONNECTIONS), Mutex::default());
             Arc::new(Pool { permits, idle })
         };
-        let key = (broker, Q::KEY == ProduceRequest::KEY);
+        let key = (broker, Q::KEY);
         let pool = self.brokers.lock().entry(key).or_insert_with(new_pool).clone();
         let sending = async {
             let _permit = pool.permits.acquire().await.ok()?;
