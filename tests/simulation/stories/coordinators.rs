@@ -140,6 +140,8 @@ async fn marker_for_a_dead_machine(stage: &Stage) {
     for other in [1, 2, CONTROLLER] {
         net::cut(other, 3);
     }
+    // The other nodes cannot tell this from the cut, but readers must not get old answers from it.
+    stage.cluster.kill(3).await;
     sleep(Duration::from_secs(10)).await;
     for partition in PARTS.all_partitions() {
         if timeout(Duration::from_secs(5), read_all(partition, &stage.history))
@@ -152,6 +154,7 @@ async fn marker_for_a_dead_machine(stage: &Stage) {
         }
     }
     net::mend_all();
+    stage.cluster.start(3);
 }
 
 /// A transaction coordinator loses its last records in a power failure, and is back before the controller has noticed.

@@ -233,7 +233,10 @@ async fn last_leader_lacks_start(stage: &Stage) {
         stage.cluster.stop(broker).await;
     }
     stage.damage(Damage::MissingFirstSegment, 3, "numbers-0");
-    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.cluster.start(3);
+    // With a record to fetch, the followers get a response while broker 3 still leads.
+    stage.write(partition, 1).await;
+    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
     stage.judge(partition).await;
 }
