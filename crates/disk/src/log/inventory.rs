@@ -105,6 +105,12 @@ impl Inventory {
             // Unlike `entry.metadata()`, this follows symbolic links.
             let length = || std::fs::metadata(entry.path()).map(|file| file.len());
             match suffix {
+                folder::LOG if entry.path().is_dir() => {
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        format!("{name} is a folder"),
+                    ));
+                }
                 folder::LOG => found.segments.entry(base).or_default().log = Some(length()?),
                 folder::INDEX => found.segments.entry(base).or_default().index = Some(length()?),
                 folder::TIME_INDEX => {
