@@ -10,14 +10,12 @@ use std::process::ExitCode;
 const NAME: &str = "help";
 
 /// Tools of Apache Kafka that this program does not have.
-const ONLY_IN_KAFKA: [&str; 9] = [
+const ONLY_IN_KAFKA: [&str; 7] = [
     "client-metrics",
-    "console-share-consumer",
     "jmx",
     "metadata-shell",
     "replica-verification",
     "share-consumer-perf-test",
-    "share-groups",
     "streams-application-reset",
     "verifiable-share-consumer",
 ];

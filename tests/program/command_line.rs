@@ -27,8 +27,8 @@ fn an_unknown_command_is_named_together_with_the_closest_one() {
         ),
         ("start", "`ottla` without a command starts a broker."),
         (
-            "share-groups --list",
-            "Kafka's tool share-groups is not in this program yet.",
+            "metadata-shell --help",
+            "Kafka's tool metadata-shell is not in this program yet.",
         ),
         ("--memory topics", "the command must come first"),
         ("no.properties", "cannot read no.properties"),
