@@ -52,8 +52,8 @@ struct Ledger {
 #[derive(Default)]
 struct Deliveries {
     highest_count: i16,
-    /// When the latest delivery arrived.
-    latest: Option<Instant>,
+    /// When the latest delivery arrived, and its count. Two may arrive together, after a lock has expired.
+    latest: Option<(Instant, i16)>,
     /// Whether a consumer has tried to accept or reject the record.
     may_be_done: bool,
     /// The confirmed acknowledgements by delivery count.
@@ -217,7 +217,7 @@ impl Deliveries {
     /// `sent` is the time of the request that has acquired the record.
     fn deliver(&mut self, count: i16, broker: i32, sent: Instant) -> Option<String> {
         self.highest_count = self.highest_count.max(count);
-        self.latest = Some(Instant::now());
+        self.latest = self.latest.max(Some((Instant::now(), count)));
         if count > DELIVERY_LIMIT {
             return Some(format!("has the delivery count {count}"));
         }
@@ -232,7 +232,7 @@ impl Deliveries {
 
     fn confirm(&mut self, outcome: Outcome, broker: i32) -> Option<String> {
         // As in Kafka, a late acknowledgement gets no error if another consumer has finished the record meanwhile.
-        if self.latest != Some(outcome.delivered) {
+        if self.latest != Some((outcome.delivered, outcome.count)) {
             return None;
         }
         let (count, kind, time) = (outcome.count, outcome.kind, Instant::now());

@@ -50,7 +50,7 @@ struct State {
     next_expiry: Option<Uptime>,
 }
 
-/// What this leader has left in the share coordinator. A reset or a deletion of the group's offsets changes it.
+/// The stored state as this leader has left it. A reset or a deletion of the group's offsets changes it.
 #[derive(Clone, Copy)]
 struct Trace {
     start_offset: Offset,

@@ -61,7 +61,7 @@ export function groupView(id = '') {
   ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
   const shared = new Table([
     ...offsets.columns.slice(0, 2),
-    numberColumn('Start offset', row => row.committed),
+    numberColumn('Start offset', row => row.committed, 'optional'),
     numberColumn('End offset', row => row.end, 'optional'),
     numberColumn('Redeliveries', row => row.redeliveries),
     numberColumn('Lag', row => row.lag),
