@@ -17,7 +17,7 @@ use std::{fs, io};
 use tokio::time::sleep;
 
 pub const PAGE: u64 = 4096;
-const FIRST_SEGMENT: &str = "00000000000000000000.log";
+pub const FIRST_SEGMENT: &str = "00000000000000000000.log";
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// A kind of damage to a stopped broker's files.
@@ -38,6 +38,8 @@ pub enum Damage {
     OldFolderInPlace,
     /// Removes the first segment of some partitions that have several.
     MissingFirstSegment,
+    /// Removes their last segment that has records.
+    MissingLastSegment,
     /// Replaces the disk with an empty one and formats it again.
     EmptyDisk,
     /// The same, but with the directory id of the old disk.
@@ -59,7 +61,7 @@ pub enum Damage {
     ForeignLogStarts,
 }
 
-const ALL: [Damage; 13] = [
+const ALL: [Damage; 14] = [
     Damage::MissingLogs,
     Damage::MissingFiles,
     Damage::EmptyFiles,
@@ -69,6 +71,7 @@ const ALL: [Damage; 13] = [
     Damage::OldFolder,
     Damage::OldFolderInPlace,
     Damage::MissingFirstSegment,
+    Damage::MissingLastSegment,
     Damage::EmptyDisk,
     Damage::NoTopicIds,
     Damage::WrongCheckpoints,
@@ -146,6 +149,12 @@ impl Damage {
                 let mut logs = sorted(partition)?;
                 logs.retain(|file| file.extension().is_some_and(|kind| kind == "log"));
                 return logs.iter().rev().skip(1).next_back().map_or(Ok(()), fs::remove_file);
+            }
+            Damage::MissingLastSegment => {
+                let is_log = |file: &PathBuf| file.extension().is_some_and(|kind| kind == "log");
+                let has_records = |file: &PathBuf| file.metadata().is_ok_and(|metadata| metadata.len() > 0);
+                let last = sorted(partition)?.into_iter().filter(is_log).rfind(has_records);
+                return last.map_or(Ok(()), fs::remove_file);
             }
             _ => {}
         }

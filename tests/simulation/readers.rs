@@ -163,6 +163,21 @@ fn values_of(batch: &Batch<'_>) -> Vec<(i64, String)> {
     found
 }
 
+/// Reads up to `end` like a consumer that fetches a batch again as long as its checksum is wrong.
+pub async fn read_past_damage(partition: Partition, end: i64) {
+    let (mut client, mut at) = (Client::new("reader", partition.topic.name), 0);
+    while at < end {
+        if let Ok(PartitionData {
+            records: Some(Records::Bytes(bytes)),
+            ..
+        }) = fetch(&mut client, &partition.into(), at).await
+        {
+            let last = batches(&bytes).take_while(Batch::is_intact).last();
+            at = last.map_or(at, |batch| batch.header.next_offset());
+        }
+    }
+}
+
 /// Reads a partition again and again from its beginning.
 pub async fn keep_reading(partition: Partition, history: Arc<History>, stop: watch::Receiver<bool>) {
     let mut client = Client::new("reader", partition.topic.name);

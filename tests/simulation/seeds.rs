@@ -36,7 +36,10 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 10] = [
+const RULES_OF_STORIES: [(&str, &str); 13] = [
+    ("CompareLogEnds", "last-leader-lacks-end"),
+    ("CompareLogEnds", "last-leader-lost-power"),
+    ("LeaveDamagedLogs", "flushed-page-lost"),
     ("DropUnconfirmed", "diverged-and-trimmed"),
     ("HideLostStart", "last-leader-lacks-start"),
     ("HoldUntilChecked", "marker-lost-everywhere"),

@@ -6,17 +6,19 @@ use crate::again::Recreator;
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
-    Damage, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes, take_copy,
+    Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes,
+    take_copy,
 };
 use crate::log_dirs;
 use crate::movers::Mover;
+use crate::readers::read_past_damage;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
 use crate::topics;
 use crate::topics::{LATEST, NUMBERS, PARTS};
 use ottla_base::system::simulated::{disk, net};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
     story("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
@@ -41,6 +43,19 @@ pub const ALL: &[Story] = &[
     story("last-leader-lacks-start", CLUSTER, |stage| {
         Box::pin(last_leader_lacks_start(stage))
     }),
+    story("last-leader-lacks-end", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks(stage, Damage::MissingLastSegment))
+    }),
+    story("last-leader-lacks-logs", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks(stage, Damage::MissingLogs))
+    }),
+    story("last-leader-lacks-folder", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks(stage, Damage::MissingPartitions))
+    }),
+    story("last-leader-lost-power", CLUSTER, |stage| {
+        Box::pin(last_leader_lost_power(stage))
+    }),
+    story("flushed-page-lost", CLUSTER, |stage| Box::pin(flushed_page_lost(stage))),
     story("diverged-and-trimmed", CLUSTER, |stage| {
         Box::pin(diverged_and_trimmed(stage))
     }),
@@ -238,6 +253,58 @@ async fn last_leader_lacks_start(stage: &Stage) {
     stage.write(partition, 1).await;
     [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// As before, but the records at the end are gone. Only the replica that stopped second has all of them.
+async fn last_leader_lacks(stage: &Stage, damage: Damage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    for broker in [1, 2] {
+        stage.write_sized(partition, 10, 4_000, PATIENCE).await;
+        stage.cluster.stop(broker).await;
+    }
+    stage.cluster.stop(3).await;
+    stage.damage(damage, 3, "numbers-0");
+    for broker in [3, 1, 2] {
+        stage.cluster.start(broker);
+        sleep(Duration::from_millis(500)).await;
+    }
+    stage.write(partition, 1).await;
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// All brokers lose power. Only the last leader had not flushed its latest records, and nothing shows that they are gone.
+async fn last_leader_lost_power(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.let_lead(3).await;
+    stage.write(partition, 10).await;
+    let segment = stage.cluster.folder(3).join(partition.to_string()).join(FIRST_SEGMENT);
+    let flushed = std::fs::read(&segment).expect("a segment");
+    stage.write(partition, 10).await;
+    stage.fail_in_turn([1, 2, 3]).await;
+    std::fs::write(&segment, flushed).expect("the folder of a node that does not run");
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.write(partition, 1).await;
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A page in the middle of a segment is lost after a clean stop, so the start does not notice it. Then that replica leads.
+async fn flushed_page_lost(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.write(partition, 300).await;
+    stage.cluster.stop(3).await;
+    stage.damage(Damage::LostPage, 3, topics::LONG.name);
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    if timeout(PATIENCE, read_past_damage(partition, 300)).await.is_err() {
+        return stage.history.wrong("a consumer never gets past the lost page");
+    }
+    stage.let_lead(3).await;
     stage.judge(partition).await;
 }
 

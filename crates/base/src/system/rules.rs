@@ -37,6 +37,10 @@ pub enum Rule {
     DropUnconfirmed,
     /// A leader that has lost the beginning of its log does not make its followers delete theirs.
     HideLostStart,
+    /// A new leader that may have lost records lets a follower lead that has more.
+    CompareLogEnds,
+    /// A leader that finds damage in its log while it serves a fetch lets a follower in the ISR lead.
+    LeaveDamagedLogs,
     /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
     HoldUntilChecked,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.

@@ -78,6 +78,13 @@ pub struct Damaged {
     pub next_offset: Offset,
 }
 
+impl OpenHow {
+    /// Whether everything that was not flushed may be gone.
+    fn lost_power(&self) -> bool {
+        !self.clean && self.extent_at_stop.is_none()
+    }
+}
+
 impl Log {
     /// Opens the folder of a replica. An error takes only this replica offline.
     pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &OpenHow) -> io::Result<(Log, OpenReport)> {
@@ -110,6 +117,7 @@ impl Log {
         let log = Log::begin(place, folder, beginning);
         log.has_lost_records
             .store(has_shrunk || report.lost_from.is_some(), Ordering::Release);
+        log.is_end_unproven.store(how.lost_power(), Ordering::Relaxed);
         Ok((log, report))
     }
 
@@ -449,8 +457,7 @@ impl Opening<'_> {
     /// Whether a transaction may be open only because its marker was lost. This is stored until the transactions were
     /// checked, because the next start may find nothing wrong any more.
     fn note_unchecked(&self, producers: &Producers) -> io::Result<bool> {
-        let lost_power = !self.how.clean && self.how.extent_at_stop.is_none();
-        let may_have_lost = lost_power || self.report.lost_from.is_some() || self.was_unchecked;
+        let may_have_lost = self.how.lost_power() || self.report.lost_from.is_some() || self.was_unchecked;
         let is_unchecked = may_have_lost && producers.ongoing().next().is_some();
         let path = self.folder.named(folder::UNCHECKED);
         if is_unchecked && !self.was_unchecked {

@@ -124,6 +124,8 @@ pub struct Log {
     /// Transactions that began below this offset are held: see `hold_transactions`.
     held_below: AtomicI64,
     may_lack_markers: AtomicBool,
+    /// Whether a power failure may have taken the end of the log, and it has neither led nor followed since.
+    pub(super) is_end_unproven: AtomicBool,
     /// Whether missing or damaged records were found, at the start or since.
     pub(super) has_lost_records: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
@@ -278,6 +280,7 @@ impl Log {
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
             held_below: AtomicI64::new(NOTHING_HELD),
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
+            is_end_unproven: AtomicBool::new(false),
             has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
             recovery_point: AtomicI64::new(from.recovery_point),
@@ -444,6 +447,18 @@ impl Log {
         self.has_lost_records.load(Ordering::Acquire)
     }
 
+    /// Whether a power failure may have taken the end of the log without a trace.
+    pub fn is_end_unproven(&self) -> bool {
+        self.is_end_unproven.load(Ordering::Relaxed)
+    }
+
+    /// Base offset of the segment that holds this offset, but at least the log start offset.
+    pub fn segment_start(&self, offset: Offset) -> Offset {
+        let segments = self.segments();
+        let segment = segments.get(segment_of(&segments, offset));
+        segment.map_or(0, |segment| segment.base_offset).max(self.log_start())
+    }
+
     /// Marks the log as doubtful from an offset on, while it is open.
     pub fn doubt(&self, from: Offset) -> io::Result<()> {
         note_doubt(&self.folder, from)?;
@@ -454,6 +469,7 @@ impl Log {
     /// Truncates the doubtful part of the log, so that it is fetched again. Call this only when another replica leads
     /// and has answered.
     pub fn copy_again(&self, now: Timestamp) -> Result<(), Rejection> {
+        self.is_end_unproven.store(false, Ordering::Relaxed);
         let Some(from) = self.doubtful_from() else {
             return Ok(());
         };
@@ -469,14 +485,26 @@ impl Log {
     /// continues from there, as in Kafka, and is no longer doubtful. If there are some, the log stays doubtful:
     /// followers cannot read past the gap, and this replica would later truncate everything written since.
     pub fn lead(&self, now: Timestamp) {
-        let Some(from) = self.doubtful_from() else { return };
-        let segments = self.segments();
-        let mut rest = segments.iter().skip(segment_of(&segments, from));
-        if rest.all(|segment| matches!(segment.locate(from, segment.size()), Ok(None)))
+        self.is_end_unproven.store(false, Ordering::Relaxed);
+        if self.lost_end().is_some()
             && let Err(rejection) = self.copy_again(now)
         {
             warn!("{}: {}", self.name, rejection.message);
         }
+    }
+
+    /// The end offset that the log would have after `lead`.
+    pub fn end_as_leader(&self) -> Offset {
+        self.lost_end().unwrap_or_else(|| self.end_offset())
+    }
+
+    /// The doubtful offset, if no records are left after it.
+    fn lost_end(&self) -> Option<Offset> {
+        let from = self.doubtful_from()?;
+        let segments = self.segments();
+        let mut rest = segments.iter().skip(segment_of(&segments, from));
+        let is_empty = rest.all(|segment| matches!(segment.locate(from, segment.size()), Ok(None)));
+        is_empty.then_some(from)
     }
 
     /// Marks the log as complete again, because the doubtful records were truncated.

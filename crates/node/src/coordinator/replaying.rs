@@ -83,7 +83,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             Err(error) => return Err(format!("{error:?} at offset {next}")),
         }
         if next == before {
-            if partition.step_aside().map_err(|error| error.to_string())? {
+            if partition.step_aside(before).map_err(|error| error.to_string())? {
                 return Err(format!(
                     "its log is damaged at offset {before}, so another replica has to lead"
                 ));

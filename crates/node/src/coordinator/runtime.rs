@@ -221,6 +221,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     /// Loads the coordinator, then handles its timers until it is discarded.
     async fn serve(self: Arc<Self>, shard: Arc<Shard<M>>) {
         tokio::time::sleep(shard.pause()).await;
+        // Until then the log may lack records, and takes no new ones.
+        shard.partition.compared().await;
         if !self.load(&shard).await {
             return;
         }

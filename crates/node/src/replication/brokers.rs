@@ -2,6 +2,7 @@
 //! replication throttles and traffic counters.
 
 use crate::replication::leader::ActiveBrokers;
+use crate::replication::placements::Placements;
 use crate::replication::throttles::Throttles;
 use crate::replication::traffic::Topics;
 use ottla_base::clock::{SharedClock, Uptime};
@@ -9,8 +10,13 @@ use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::Image;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::Notify;
+
+/// Pause between two checks of batches that were fetched twice. Many consumers of one partition often repeat each other's
+/// fetches, and each check reads a batch.
+const CHECK_PAUSE_MS: i64 = 100;
 
 /// Shared state of all partitions on this broker.
 pub struct Brokers {
@@ -24,8 +30,11 @@ pub struct Brokers {
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
     pub isr_wanted: Notify,
-    /// Notified when a log has become doubtful while the broker runs.
+    /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
+    /// The uptime before which no further batch is checked.
+    next_check: AtomicI64,
+    pub(crate) placements: Arc<Placements>,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
@@ -41,6 +50,8 @@ impl Brokers {
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
+            next_check: AtomicI64::new(i64::MIN),
+            placements: Arc::new(Placements::new(own)),
             throttles: Throttles::default(),
             topics: Topics::default(),
         }
@@ -63,6 +74,15 @@ impl Brokers {
 
     pub(crate) fn set_longest_lag(&self, milliseconds: i64) {
         self.longest_lag_ms.store(milliseconds, Ordering::Relaxed);
+    }
+
+    /// Whether a fetch may verify the checksum of a batch now.
+    pub(crate) fn may_check_batch(&self) -> bool {
+        let now = self.now().0;
+        let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS);
+        self.next_check
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)
+            .is_ok()
     }
 
     /// Epochs of the brokers that are neither fenced nor shutting down.

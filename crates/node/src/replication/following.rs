@@ -69,6 +69,9 @@ impl Partition {
             if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), fetched.log_start) {
                 may_take_long(|| self.begin_anew(log, epoch, fetched.log_start, now))?;
             }
+            if is_unconfirmed && may_have_diverged_unseen(held, fetched) {
+                return may_take_long(|| log.truncate_to(log.high_watermark(), now));
+            }
             if self.must_copy_anew(held, fetched, now)? {
                 warn!(
                     "{}-{}: the leader has compacted records that this replica never got; it is copied again",
@@ -233,7 +236,7 @@ impl Partition {
         act: impl FnOnce(&Held) -> Result<(), Rejection>,
     ) -> Result<Standing, Rejection> {
         let held = self.held();
-        if held.role.leads || held.role.leader_epoch != epoch {
+        if held.leader.is_some() || held.role.leads || held.role.leader_epoch != epoch {
             return Err(Rejection::new(
                 ErrorCode::FencedLeaderEpoch,
                 "this broker does not follow in that epoch any more",
@@ -271,6 +274,16 @@ fn is_beyond_comparison(log: &Log, end: Offset, leaders_start: Offset) -> bool {
     end == leaders_start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
 }
 
+/// Whether the uncommitted records of a compacted log must be fetched again, although the leader sees no divergence. If the
+/// leader has copied its log after compaction, each of its epochs seems to begin at the first batch that was left.
+///
+/// A high watermark beyond the end of this log proves that the leader is not adding this replica to the ISR.
+fn may_have_diverged_unseen(held: &Held, fetched: &Fetched) -> bool {
+    let (log, end) = (&held.log, held.log.end_offset());
+    let is_behind = log.high_watermark() < end && end < fetched.high_watermark;
+    is_behind && !held.may_be_elected && log.settings().batches.compacted
+}
+
 /// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the
 /// leader's, with its end offset.
 fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
@@ -287,6 +300,7 @@ fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
 mod tests {
     use super::*;
     use crate::replication::brokers::Brokers;
+    use crate::replication::leader::FollowerFetch;
     use ottla_base::clock::ManualClock;
     use ottla_base::record::build::{BatchBuilder, BatchSpec};
     use ottla_base::record::compress::Compression;
@@ -409,6 +423,13 @@ mod tests {
                 leader_epoch: 1,
                 ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN])
             });
+            let nothing = FollowerFetch {
+                id: LEADER,
+                broker_epoch: -1,
+                offset: 0,
+                log_start: 0,
+            };
+            partition.compare_with(1, -1, nothing);
             assert_eq!(partition.log().doubtful_from(), remains);
         }
     }
@@ -453,6 +474,45 @@ mod tests {
             }
             assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
             assert_eq!(log.ongoing_transactions(), [], "{own_end}");
+        }
+    }
+
+    #[test]
+    fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
+        for (case, eligible, high_watermark, end) in [
+            ("the leader has committed more", vec![], 9, 1),
+            ("it may be about to join the ISR", vec![], 3, 3),
+            ("it may be elected", vec![OWN], 9, 3),
+        ] {
+            let folder = Scratch::make().unwrap();
+            let mut settings = LogSettings::default();
+            settings.batches.compacted = true;
+            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+            let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+            let mut batch = BatchBuilder::new(BatchSpec::default());
+            batch.push(0, Some(b"key"), Some(b"committed"), &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+            log.advance_high_watermark(1);
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset: 1,
+                ..BatchSpec::default()
+            });
+            (0..2).for_each(|_| batch.push(0, Some(b"key"), Some(b"never committed"), &[]));
+            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+            let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+            let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+            partition.follow_metadata(&metadata::Partition {
+                leader: LEADER,
+                leader_epoch: 1,
+                eligible_leaders: eligible,
+                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+            });
+            let fetched = Fetched {
+                records: Bytes::new(),
+                high_watermark,
+                log_start: 0,
+            };
+            assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
         }
     }
 

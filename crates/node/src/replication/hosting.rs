@@ -114,8 +114,8 @@ impl Catalogue for KnownTopics<'_> {
 
 impl Hosting {
     pub fn new(node_id: NodeId, dirs: Arc<LogDirs>, clock: SharedClock) -> Hosting {
-        let placements = Arc::new(Placements::new(node_id));
         let brokers = Arc::new(Brokers::new(node_id, clock.clone()));
+        let placements = brokers.placements.clone();
         let maker = Maker {
             brokers: brokers.clone(),
             dirs: dirs.clone(),
@@ -263,15 +263,6 @@ impl Hosting {
         self.dirs.get(topic, index).is_some() || self.dirs.is_broken(topic, index)
     }
 
-    /// Whether this broker has a replica of the partition, and no record was ever written to it.
-    fn never_had_records(&self, topic: &Topic, known: &metadata::Partition) -> bool {
-        let is_unused = match self.dirs.get(&topic.name, known.index) {
-            Some(log) => log.end_offset() == 0,
-            None => !self.is_there(&topic.name, known.index) && !self.dirs.has_offline_dir(),
-        };
-        is_unused && known.replicas.contains(&self.node_id)
-    }
-
     /// Counts the replicas as lacking records whose logs have become doubtful since the start. This writes to the disk.
     pub fn note_damage(&self) {
         let doubtful = self
@@ -307,12 +298,9 @@ impl Hosting {
     fn follow_loss(&self, image: &Image, topic: &Topic, known: &metadata::Partition) {
         let replica = (topic.id, known.index);
         if !self.placements.lacks(&replica) {
-            if !(self.placements.may_be_waited_for(known) && self.never_had_records(topic, known)) {
-                return;
-            }
-            self.placements.lack([replica]);
+            return;
         }
-        let is_registered = |broker| image.broker(broker).is_some();
+        let is_active = |broker| image.broker(broker).map(|broker| broker.is_active());
         let hosted = self.dirs.hosted(&topic.name, known.index);
         // A log that is about to move counts as being in its new log dir, once the controller has that on record.
         let target = self.dirs.target_of(&topic.name, known.index);
@@ -322,7 +310,7 @@ impl Hosting {
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
         });
-        if self.placements.follow(topic.id, known, own, is_registered) {
+        if self.placements.follow(topic.id, known, own, is_active) {
             self.settle_losses(&[replica]);
         }
     }
@@ -434,7 +422,6 @@ impl Hosting {
         !there
     }
 
-    /// Ends a replica that was deleted or reassigned, and deletes its log.
     /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its copy.
     /// That happens if a move fails while its report is on the way.
     fn correct_dir(&self, topic: &Topic, known: &metadata::Partition) {
@@ -451,6 +438,7 @@ impl Hosting {
         }
     }
 
+    /// Ends a replica that was deleted or reassigned, and deletes its log.
     fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
         if let Some(partition) = self.replicas.remove(topic.id, index) {
             partition.leave();

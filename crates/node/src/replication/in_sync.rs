@@ -9,7 +9,6 @@ use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, LogSettings};
-use std::io;
 
 /// The end of an append that is not committed yet. It includes the leader epoch of the last record, because offsets are
 /// reused after a truncation.
@@ -73,23 +72,6 @@ impl Partition {
         self.check_enough_in_sync(&self.held()).is_ok()
     }
 
-    /// Call this if the log of a leader is damaged. If another replica is in sync, that one will take over, and this
-    /// one will copy the log again. Returns `false` if there is none.
-    pub(crate) fn step_aside(&self) -> io::Result<bool> {
-        let log = {
-            let held = self.held();
-            let leader = held.leader.as_ref();
-            if !leader.is_some_and(|leader| leader.lock().has_followers_in_sync()) {
-                return Ok(false);
-            }
-            held.log.clone()
-        };
-        // All of it, because the damaged part may have had tombstones or markers that other replicas have compacted away.
-        log.doubt(log.log_start())?;
-        self.brokers.damage_found.notify_one();
-        Ok(true)
-    }
-
     /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.
     pub(super) fn commit(&self, held: &Held, end: Offset) -> bool {
         match &held.leader {
@@ -109,6 +91,9 @@ impl Partition {
     /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
     /// that no replica with fewer records can join the ISR in between.
     pub(super) fn advance(&self, held: &Held, leader: &Leader) -> bool {
+        if !held.role.leads {
+            return false;
+        }
         let terms = self.terms(&held.log.settings());
         let committed = leader.committed(terms, &self.brokers.active(), self.brokers.now());
         let before = held.log.high_watermark();
@@ -222,6 +207,9 @@ impl Partition {
 
     /// Proposes to remove followers from the ISR that were not caught up for longer than `replica.lag.time.max.ms`.
     pub(crate) fn look_after_followers(&self) {
+        if self.check_comparison() {
+            return;
+        }
         // The call fails if the partition has no followers. Then there is nothing to do.
         let _ = self.learn(|held, leader| {
             let isr_wanted = leader.shrink(self.terms(&held.log.settings()), self.brokers.now());

@@ -69,6 +69,14 @@ pub struct FollowerFetch {
     pub log_start: Offset,
 }
 
+impl FollowerFetch {
+    /// Whether the sender's broker still has the epoch of this fetch, and may be in sync.
+    pub(crate) fn may_join(&self, active: &ActiveBrokers) -> bool {
+        let is_it = |epoch: &i64| self.broker_epoch == ANY_EPOCH || self.broker_epoch == *epoch;
+        active.get(&self.id).is_some_and(is_it)
+    }
+}
+
 /// A new ISR that the leader proposes to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
@@ -138,6 +146,28 @@ impl Leader {
                 caught_up: self.isr.contains(&id).then_some(now),
                 last_fetch: None,
             });
+        }
+    }
+
+    /// Lets the leader epoch begin at `end`, because the log may have been truncated since `begin`.
+    pub(crate) fn begin_at(&mut self, end: Offset) {
+        (self.epoch_start, self.own_end) = (end, end);
+    }
+
+    pub(crate) fn follower_count(&self) -> usize {
+        self.followers.len()
+    }
+
+    /// Whether no follower is in the ISR or proposed for it.
+    pub(crate) fn is_alone(&self) -> bool {
+        !self.has_followers_in_sync() && self.proposed.is_none()
+    }
+
+    /// Proposes a follower for the ISR that has more records than this broker (`comparing.rs`).
+    pub(crate) fn invite(&mut self, fetch: &FollowerFetch) {
+        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) {
+            follower.broker_epoch = fetch.broker_epoch;
+            self.proposed = Some(vec![self.id, fetch.id]);
         }
     }
 

@@ -1,10 +1,13 @@
 //! The partitions that this broker hosts: their leaders and followers, replication, and requests that wait for records.
 //!
 //! Begin with `partition`, which is one replica with its role and its log. `in_sync` and `leader` are its leader's
-//! side, and `following` is its follower's side. `replicas` finds a partition for a request, and `hosting` creates and
-//! removes partitions when the metadata changes.
+//! side, and `following` is its follower's side. `comparing` and `damage` let a leader whose log is incomplete make way for
+//! a follower. `replicas` finds a partition for a request, and `hosting` creates and removes partitions when the metadata
+//! changes.
 
 pub mod brokers;
+mod comparing;
+mod damage;
 pub mod following;
 pub(crate) mod hosting;
 pub(crate) mod in_sync;

@@ -8,6 +8,7 @@
 //! batch is always written in the leader epoch in which it was admitted.
 
 use crate::replication::brokers::Brokers;
+use crate::replication::comparing::Comparison;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::session::FetchPartition;
@@ -27,7 +28,7 @@ use ottla_disk::log::{How, Log, LogSettings, Proof, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -46,6 +47,8 @@ pub struct Partition {
     pub(super) copies_begun: AtomicU32,
     /// The leader epoch in which this follower has last compared the start of its empty log with the leader's.
     pub(super) start_checked_in: AtomicI32,
+    /// The offset of the latest fetch of flushed records (`damage.rs`).
+    pub(super) last_fetched: AtomicI64,
 }
 
 /// State under one lock. Appends wait while the leadership or the log changes.
@@ -60,6 +63,8 @@ pub(super) struct Held {
     pub directory: Option<Uuid>,
     /// Set only if this broker is the leader and the partition has other replicas.
     pub leader: Option<Mutex<Leader>>,
+    /// Set while this broker is elected but does not serve yet. Meanwhile `role.leads` is `false`.
+    pub comparison: Option<Comparison>,
 }
 
 /// Whether this broker leads the partition, and in which leader epoch.
@@ -104,6 +109,17 @@ pub struct Follower {
     pub broker_epoch: i64,
 }
 
+impl Follower {
+    fn fetching(self, wanted: &FetchPartition) -> FollowerFetch {
+        FollowerFetch {
+            id: self.id,
+            broker_epoch: self.broker_epoch,
+            offset: wanted.offset,
+            log_start: wanted.log_start_offset,
+        }
+    }
+}
+
 /// An offset as ListOffsets returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
@@ -133,6 +149,7 @@ impl Partition {
             is_in_isr: false,
             directory: None,
             leader: None,
+            comparison: None,
         };
         Partition {
             traffic: brokers.topics.of(&topic),
@@ -145,6 +162,7 @@ impl Partition {
             followers_waiting: Waiters::default(),
             copies_begun: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
+            last_fetched: AtomicI64::new(-1),
         }
     }
 
@@ -179,16 +197,17 @@ impl Partition {
     /// Applies the metadata of this partition. If the role changes, all waiting requests are woken, because their
     /// clients may have to ask another broker.
     pub fn follow_metadata(&self, known: &metadata::Partition) {
+        let is_elected = known.leader == self.brokers.own;
+        let lacks = is_elected && self.brokers.placements.lacks(&(self.topic_id, self.index));
+        let mut held = self.held.write();
+        self.update_comparison(&mut held, known, lacks);
         let role = Role {
-            leads: known.leader == self.brokers.own,
+            leads: is_elected && held.comparison.is_none(),
             leader_epoch: known.leader_epoch,
         };
-        let mut held = self.held.write();
         let (is_new, now) = (role != held.role, self.brokers.now());
-        if role.leads && held.role.leader_epoch < role.leader_epoch {
-            // The new epoch begins at the current end of the log. Followers use that offset to find where they diverge.
-            held.log.lead(self.brokers.date());
-            held.log.assign_epoch_start(role.leader_epoch);
+        if role.leads && is_new {
+            self.begin_epoch(&held.log, role.leader_epoch);
         }
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
@@ -203,7 +222,7 @@ impl Partition {
             .directory_of(self.brokers.own)
             .filter(|_| known.replicas.len() > 1);
         held.leader = match held.leader.take() {
-            _ if !role.leads || known.replicas.len() == 1 => None,
+            _ if !is_elected || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {
                 leader.lock().update(known, now);
                 Some(leader)
@@ -231,6 +250,12 @@ impl Partition {
         }
     }
 
+    /// Lets the leader epoch begin at the end of the log. Followers use that offset to find where they diverge.
+    pub(super) fn begin_epoch(&self, log: &Log, epoch: LeaderEpoch) {
+        log.lead(self.brokers.date());
+        log.assign_epoch_start(epoch);
+    }
+
     /// The log dir of this replica according to the controller.
     pub(crate) fn directory_on_record(&self) -> Option<Uuid> {
         self.held().directory
@@ -249,6 +274,7 @@ impl Partition {
         let mut held = self.held.write();
         held.role.leads = false;
         held.leader = None;
+        held.comparison = None;
         drop(held);
         self.wake_all();
     }
@@ -396,6 +422,9 @@ impl Partition {
     /// to the ISR.
     pub fn read(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
         let read = self.read_log(reading);
+        if matches!(read, Err(ErrorCode::CorruptMessage)) && self.leaves_damaged_log(reading.wanted.offset) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         if reading.follower.is_none() {
             self.traffic.fetched.add(reading.reports.into());
             self.traffic.failed_to_fetch.add(read.is_err().into());
@@ -408,8 +437,15 @@ impl Partition {
     fn read_log(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
         let wanted = &reading.wanted;
         let role = self.check_epoch(wanted.current_leader_epoch)?;
-        if !role.leads && !reading.any_replica {
-            return Err(ErrorCode::NotLeaderOrFollower);
+        if !role.leads {
+            if let Some(follower) = reading.follower {
+                let fetch = follower.fetching(wanted);
+                self.compare_with(wanted.current_leader_epoch, wanted.last_fetched_epoch, fetch);
+            }
+            // During a comparison, an offset that is missing here must not make a consumer reset its position.
+            if !reading.any_replica || self.held().comparison.is_some() {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
         }
         if let Some(follower) = reading.follower {
             self.check_follower(follower.id, wanted.current_leader_epoch)?;
@@ -431,6 +467,9 @@ impl Partition {
         }
         let upto = offset_upto(&log, reading.upto);
         let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto)?;
+        if reading.reports && !slice.is_empty() && self.is_stuck_at_damage(&log, wanted.offset) {
+            return Err(ErrorCode::CorruptMessage);
+        }
         if reading.upto == Upto::LastStableOffset {
             // A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop
             // them.
@@ -446,13 +485,7 @@ impl Partition {
         let range = slice.range.into_iter().filter(|_| !is_held_back);
         answer.records = Some(Records::Files(range.collect()));
         if let Some(follower) = reading.follower.filter(|_| reading.reports) {
-            let fetch = FollowerFetch {
-                id: follower.id,
-                broker_epoch: follower.broker_epoch,
-                offset: wanted.offset,
-                log_start: wanted.log_start_offset,
-            };
-            self.follower_fetched(role.leader_epoch, &fetch, end)?;
+            self.follower_fetched(role.leader_epoch, &follower.fetching(wanted), end)?;
         }
         Ok(answer)
     }

@@ -8,7 +8,7 @@
 
 use ottla_base::locks::Mutex;
 use ottla_base::types::{NodeId, PartitionId, Uuid};
-use ottla_decisions::metadata::{NO_LEADER, Partition, directory};
+use ottla_decisions::metadata::{Partition, directory};
 use std::collections::BTreeMap;
 
 type Replica = (Uuid, PartitionId);
@@ -98,20 +98,14 @@ impl Placements {
         self.state.lock().lacking.keys().copied().collect()
     }
 
-    /// Whether the partition may be without a leader only because an empty replica takes this one for better, although
-    /// this one cannot be elected. If this one is empty too, it is reported as lost, and the other one leads.
-    pub fn may_be_waited_for(&self, known: &Partition) -> bool {
-        let is_candidate = known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id);
-        known.leader == NO_LEADER && !is_candidate && known.rivals(self.node_id).any(|rival| known.is_lost(rival))
-    }
-
-    /// Applies the metadata of a replica. Returns `true` if it lacked records and is complete now.
+    /// Applies the metadata of a replica. Returns `true` if it lacked records and is complete now. `is_active` returns
+    /// `None` for a broker that is not registered.
     pub fn follow(
         &self,
         topic_id: Uuid,
         known: &Partition,
         own: Option<OwnLog>,
-        is_registered: impl Fn(NodeId) -> bool,
+        is_active: impl Fn(NodeId) -> Option<bool>,
     ) -> bool {
         let replica = (topic_id, known.index);
         let mut state = self.state.lock();
@@ -127,21 +121,22 @@ impl Placements {
         // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
         // have more.
         let is_cut = own.is_none_or(|log| !log.is_doubtful);
-        let may_have_more = |rival: NodeId| is_registered(rival) && (is_cut || !known.is_lost(rival));
-        // An empty log is worse than any other, even one that is not in sync. As a leader it would make them all empty.
-        let has_records = |other: &NodeId| *other != self.node_id && is_registered(*other) && !known.is_lost(*other);
+        let may_have_more = |rival: NodeId| is_active(rival).is_some() && (is_cut || !known.is_lost(rival));
+        // An empty log is worse than any other, even one that is not in sync. It may be elected only when all of them are
+        // there, so that the best one takes over (`comparing.rs`).
+        let is_awaited =
+            |other: &NodeId| *other != self.node_id && is_active(*other) == Some(false) && !known.is_lost(*other);
         // So is an old log of the last leader, which the controller elects if no replica is known to be complete.
         let is_last_leader = known.isr.is_empty() && known.last_known_leaders.contains(&self.node_id);
         let is_useless = own.is_none_or(|log| log.is_empty) || (loss.is_outdated && is_last_leader);
-        let is_worst = is_useless && known.replicas.iter().any(has_records);
+        let is_worst = is_useless && known.replicas.iter().any(is_awaited);
         // The replica counts as lost as long as another one would make a better leader.
         let is_lost = !is_whole && !leads && (is_worst || known.rivals(self.node_id).any(may_have_more));
         let may_be_elected = known.may_be_elected(self.node_id);
         let told = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;
-        let is_waited_for = own.is_none_or(|log| log.is_empty) && self.may_be_waited_for(known);
         let is_news = told != Some(directory::LOST);
-        let must_be_kept_out = may_be_elected || (is_news && (is_waited_for || (is_worst && is_last_leader)));
+        let must_be_kept_out = may_be_elected || (is_news && is_worst && is_last_leader);
         loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);
@@ -201,6 +196,7 @@ impl Placements {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_decisions::metadata::NO_LEADER;
 
     const OWN: NodeId = 1;
     const OTHER: NodeId = 2;
@@ -228,7 +224,7 @@ mod tests {
 
     /// The log dir that is reported to the controller after this metadata change.
     fn told_after(placements: &Placements, known: &Partition, own: OwnLog) -> Option<Uuid> {
-        placements.follow(TOPIC, known, Some(own), |_| true);
+        placements.follow(TOPIC, known, Some(own), |_| Some(false));
         let untold = placements.untold();
         placements.told(&untold);
         untold.first().map(|placed| placed.directory)
@@ -261,7 +257,9 @@ mod tests {
     #[test]
     fn creating_or_moving_an_incomplete_log_does_not_report_it_as_complete() {
         let placements = lacking();
-        placements.follow(TOPIC, &partition(REAL, OTHER, &[OTHER, OWN], &[]), None, |_| true);
+        placements.follow(TOPIC, &partition(REAL, OTHER, &[OTHER, OWN], &[]), None, |_| {
+            Some(false)
+        });
         placements.place((TOPIC, 0), REAL);
         let untold = placements.untold();
         assert_eq!(
@@ -270,7 +268,7 @@ mod tests {
         );
         placements.told(&untold);
         let known = partition(directory::LOST, OTHER, &[OTHER], &[OWN]);
-        placements.follow(TOPIC, &known, Some(WHOLE), |_| true);
+        placements.follow(TOPIC, &known, Some(WHOLE), |_| Some(false));
         placements.place((TOPIC, 0), REAL);
         assert!(placements.is_all_told());
     }
@@ -312,7 +310,7 @@ mod tests {
             ("the other one may have more", &both_lost, cut, true, false),
         ] {
             let placements = lacking();
-            placements.follow(TOPIC, known, Some(own), |_| is_registered);
+            placements.follow(TOPIC, known, Some(own), |_| is_registered.then_some(false));
             let told = placements.untold().first().map(|placed| placed.directory);
             assert_eq!(told, leads.then_some(REAL), "{case}");
         }
@@ -351,7 +349,7 @@ mod tests {
     fn a_leader_does_not_count_as_lacking_records() {
         let placements = lacking();
         let known = partition(REAL, OWN, &[OWN, OTHER], &[]);
-        assert!(placements.follow(TOPIC, &known, Some(WHOLE), |_| true));
+        assert!(placements.follow(TOPIC, &known, Some(WHOLE), |_| Some(false)));
         assert_eq!(placements.lacking(), []);
     }
 }

@@ -1,0 +1,66 @@
+//! Handles damage that a leader finds in its log while it runs: it lets a replica in the ISR lead, and copies the records again.
+//!
+//! A start checks only what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
+//! in one of two ways: a batch header cannot be read, or a client finds a wrong checksum and fetches the same offset again.
+
+use crate::replication::partition::Partition;
+use ottla_base::blocking::may_take_long;
+use ottla_base::record::batch::batches;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::Offset;
+use ottla_disk::log::Log;
+use std::io;
+use std::sync::atomic::Ordering;
+use tracing::warn;
+
+impl Partition {
+    /// Call this if the log of a leader is damaged at an offset. If another replica is in sync, that one will take over,
+    /// and this one will copy the records again. Returns `false` if there is none.
+    pub(crate) fn step_aside(&self, damaged: Offset) -> io::Result<bool> {
+        if !self.has_followers_in_sync() {
+            return Ok(false);
+        }
+        let log = self.log();
+        // In a compacted log, the damaged part may have had tombstones or markers that other replicas have removed.
+        let from = if log.settings().batches.compacted {
+            log.log_start()
+        } else {
+            log.segment_start(damaged)
+        };
+        if log.doubtful_from().is_none_or(|known| from < known) {
+            warn!(
+                "{}-{} is damaged at offset {damaged}, so another replica has to lead",
+                self.topic, self.index
+            );
+            log.doubt(from)?;
+            self.brokers.damage_found.notify_one();
+        }
+        Ok(true)
+    }
+
+    /// Like `step_aside`, for a fetch that has found damage. If that fails, the next such fetch tries again.
+    pub(super) fn leaves_damaged_log(&self, damaged: Offset) -> bool {
+        holds(Rule::LeaveDamagedLogs) && may_take_long(|| self.step_aside(damaged)).unwrap_or(false)
+    }
+
+    /// Whether this fetch repeats the previous one, and the flushed batch that it asks for has a wrong checksum.
+    pub(super) fn is_stuck_at_damage(&self, log: &Log, offset: Offset) -> bool {
+        let is_repeated = offset < log.recovery_point() && self.last_fetched.swap(offset, Ordering::Relaxed) == offset;
+        is_repeated
+            && self.has_followers_in_sync()
+            && self.brokers.may_check_batch()
+            && may_take_long(|| has_wrong_checksum(log, offset))
+    }
+
+    fn has_followers_in_sync(&self) -> bool {
+        let held = self.held();
+        let leader = held.leader.as_ref().filter(|_| held.role.leads);
+        leader.is_some_and(|leader| leader.lock().has_followers_in_sync())
+    }
+}
+
+fn has_wrong_checksum(log: &Log, offset: Offset) -> bool {
+    let slice = log.read(offset, 1, true, log.end_offset()).ok();
+    let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
+    batches(&bytes).next().is_some_and(|batch| !batch.is_intact())
+}
