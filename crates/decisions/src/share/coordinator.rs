@@ -64,6 +64,8 @@ struct Stored {
     created: Timestamp,
     /// Number of update records since the latest snapshot.
     updates: i32,
+    /// The offset that the state epoch began with, once consumers have changed the state.
+    left_start: Option<Offset>,
 }
 
 /// The state machine of the share coordinator.
@@ -155,6 +157,9 @@ impl Stored {
     /// Applies an update. -1 leaves the start offset or the leader epoch as it is.
     fn change(&mut self, change: &ShareState) {
         let state = &mut self.state;
+        if change.start_offset > state.start_offset || !change.batches.is_empty() {
+            self.left_start.get_or_insert(state.start_offset);
+        }
         if change.start_offset != -1 {
             state.start_offset = change.start_offset;
         }
@@ -184,7 +189,8 @@ fn initialize(
     if let Some(stored) = stored {
         check_epoch(state_epoch, stored.state.state_epoch, ErrorCode::FencedStateEpoch)?;
         // A request that arrives twice must not undo what consumers have done since the first time.
-        if start_offset == -1 && state_epoch == stored.state.state_epoch {
+        let is_repeated = start_offset == -1 || stored.left_start == Some(start_offset);
+        if is_repeated && state_epoch == stored.state.state_epoch {
             return Ok((None, ShareState::default()));
         }
     }
@@ -350,7 +356,10 @@ impl Machine for ShareStates {
                     delivery_complete_count: value.delivery_complete_count,
                     batches: state_batches!(value.state_batches => crate::share::StateBatch),
                 };
+                let before = self.states.get(&key);
+                let before = before.filter(|before| before.state.state_epoch == state.state_epoch);
                 let stored = Stored {
+                    left_start: before.and_then(|before| before.left_start),
                     state,
                     snapshot_epoch: value.snapshot_epoch,
                     created: value.create_timestamp,

@@ -157,14 +157,12 @@ impl SharePartition {
         self.advance();
     }
 
-    /// Gives up the records below this offset, because they were deleted.
+    /// Gives up the records below this offset, because they were deleted. Those that wait for a dead letter still get one.
     pub fn skip_to(&mut self, offset: Offset) {
-        if offset > self.start {
-            self.split_at(offset);
-            self.runs = self.runs.split_off(&offset);
-            (self.start, self.end) = (offset, self.end.max(offset));
-            self.advance();
-        }
+        self.extend_to(offset, Delivery::Available, 0);
+        let is_open = |run: &Run| matches!(run.delivery, Delivery::Available | Delivery::Acquired(..));
+        self.settle(self.start..offset, |run| is_open(run).then_some(Delivery::Archived));
+        self.advance();
     }
 
     /// Makes records available again, or archives them if they have reached the limit of deliveries.

@@ -151,12 +151,14 @@ fn given_up_records_hold_the_start_offset_until_their_dead_letters_are_written()
     assert_eq!((stored.start_offset, stored.delivery_complete_count), (0, 8));
     for mut partition in [partition, SharePartition::new(&stored, 1, 0)] {
         assert_eq!(fetch(&mut partition, &log, limits("a", 10), &settings), []);
+        // Retention deletes the records meanwhile.
+        partition.skip_to(15);
         let letters = partition.dead_letters(9, &settings);
         let told = letters
             .iter()
             .map(|one| (one.offset, one.delivery_count, one.is_rejected));
         assert_eq!(Vec::from_iter(told), [(0, 1, true), (1, 2, false)]);
         partition.archive(letters.iter());
-        assert_eq!(partition.take_changes().unwrap().start_offset, 10);
+        assert_eq!(partition.take_changes().unwrap().start_offset, 15);
     }
 }

@@ -84,6 +84,20 @@ fn requests_that_arrive_late_do_not_undo_progress() {
 }
 
 #[test]
+fn a_reset_that_arrives_after_its_repetition_changes_nothing() {
+    let mut store = Store::new();
+    store.initialize(2, 5).unwrap();
+    // Enough writes for a snapshot among them.
+    for start_offset in 6..20 {
+        store.write(2, 0, start_offset).unwrap();
+        store.initialize(2, 5).unwrap();
+        assert_eq!(store.start_offset(), start_offset);
+    }
+    store.initialize(3, 5).unwrap();
+    assert_eq!(store.start_offset(), 5, "a new reset has a new epoch");
+}
+
+#[test]
 fn the_next_snapshot_removes_the_states_of_deleted_topics() {
     let mut store = Store::new();
     let image = std::mem::take(&mut store.driver.world.image);
