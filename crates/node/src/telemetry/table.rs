@@ -121,6 +121,7 @@ impl Table {
         if self.bytes > MOST_BYTES - MOST_BYTES_OF_CLIENT {
             self.forget(|client| client.stays_until < now || client.connection.strong_count() == 0);
         }
+        self.make_room_for(&sender.principal);
         let labels = sender.labels().into_iter().map(|(label, text)| (label.into(), text));
         let mut client = Client {
             labels: labels.collect(),
@@ -163,6 +164,29 @@ impl Table {
             }
         }
         families
+    }
+
+    /// If the table is full, drops a client of the user that takes the most room, unless that is the one who asks.
+    fn make_room_for(&mut self, principal: &str) {
+        if self.bytes <= MOST_BYTES - MOST_BYTES_OF_CLIENT {
+            return;
+        }
+        let mut by_user = BTreeMap::from([(principal, 0)]);
+        for ((user, _), client) in &self.clients {
+            *by_user.entry(user).or_default() += client.bytes;
+        }
+        let largest = by_user.into_iter().max_by_key(|(_, bytes)| *bytes);
+        let largest = largest.map(|(user, _)| user).filter(|user| *user != principal);
+        let of_largest = self
+            .clients
+            .iter()
+            .filter(|((user, _), _)| Some(user.as_str()) == largest);
+        if let Some(key) = of_largest
+            .max_by_key(|(_, client)| client.bytes)
+            .map(|(key, _)| key.clone())
+        {
+            self.bytes -= self.clients.remove(&key).map_or(0, |client| client.bytes);
+        }
     }
 
     fn forget(&mut self, is_gone: impl Fn(&Client) -> bool) {

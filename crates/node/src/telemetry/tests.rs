@@ -98,6 +98,23 @@ fn clients_that_have_left_make_room_for_those_that_are_connected() {
 }
 
 #[test]
+fn one_user_cannot_take_all_the_room() {
+    let (metrics, all, connection) = (exporter(), ["*".into()], Arc::default());
+    let large = (0..3_000).flat_map(|number| push(&format!("{number:0300}"), &[("a", &"b".repeat(300))], 1));
+    let large = Vec::from_iter(large);
+    for number in 10..31 {
+        let principal = if number < 30 { "User:a" } else { "User:b" }.into();
+        let sender = Sender {
+            principal,
+            ..sender(number, &all, &connection)
+        };
+        assert_eq!(metrics.export(&sender, &large, Uptime(0)), Ok(()));
+    }
+    let lines = lines(&metrics, Uptime(0));
+    assert!(lines.iter().filter(|line| line.contains("User:b")).count() > 2_000);
+}
+
+#[test]
 fn damaged_metrics_are_refused_without_a_panic() {
     let whole = push("name", &[("key", "text")], 1);
     for length in 1..whole.len() {

@@ -28,6 +28,8 @@ const MOST_TASKS: i64 = 50_000;
 const MOST_INPUTS: i64 = 250_000;
 /// A topic counts as one input for every so many bytes of its name.
 const BYTES_OF_INPUT: usize = 32;
+/// A subtopology counts as one more task for every so many bytes of its id, because a member's record has that id, too.
+const BYTES_OF_TASK: usize = 16;
 /// How many missing topics a status names.
 const MOST_NAMED: usize = 3;
 
@@ -277,7 +279,7 @@ impl<'a> Counting<'a> {
         for subtopology in &self.subtopologies {
             let range = tasks.get(subtopology.subtopology_id.as_str());
             let count = range.map_or(0, |range| i64::from(range.count));
-            all += count;
+            all += count + (subtopology.subtopology_id.len() / BYTES_OF_TASK) as i64;
             let weights = inputs(subtopology).map(|name| name.len().div_ceil(BYTES_OF_INPUT));
             read += count * weights.sum::<usize>() as i64;
         }
