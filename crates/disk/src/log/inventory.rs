@@ -103,14 +103,14 @@ impl Inventory {
                 .iter()
                 .any(|kind| suffix.ends_with(kind));
             // Unlike `entry.metadata()`, this follows symbolic links.
-            let length = || std::fs::metadata(entry.path()).map(|file| file.len());
+            let length = || match std::fs::metadata(entry.path())? {
+                file if file.is_dir() && suffix == folder::LOG => Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("{name} is a folder"),
+                )),
+                file => Ok(file.len()),
+            };
             match suffix {
-                folder::LOG if entry.path().is_dir() => {
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        format!("{name} is a folder"),
-                    ));
-                }
                 folder::LOG => found.segments.entry(base).or_default().log = Some(length()?),
                 folder::INDEX => found.segments.entry(base).or_default().index = Some(length()?),
                 folder::TIME_INDEX => {

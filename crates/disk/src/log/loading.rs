@@ -198,23 +198,19 @@ impl LogDirs {
         } else {
             HashSet::new()
         };
-        for (topic, partition) in known.difference(folders) {
-            // The log may have moved to another log dir.
-            let is_here = self.table().logs.get(topic, *partition).is_some();
-            let id = catalogue.topic_id(topic, *partition, None).filter(|_| !is_here);
-            lost.extend(id.map(|id| (id, *partition)));
-        }
-        // A folder with another topic id was set aside. That is a loss if the last shutdown saw the current topic here.
-        for ((topic, partition), closed_id) in at_clean_stop(dir, checkpoint::CLOSED_IDS)? {
-            let id = catalogue.topic_id(&topic, partition, None);
-            let id = id.filter(|id| short_id(*id) == closed_id);
-            let key = (topic, partition);
+        let closed_ids = at_clean_stop(dir, checkpoint::CLOSED_IDS)?;
+        for key @ (topic, partition) in &known {
+            let Some(id) = catalogue.topic_id(topic, *partition, None) else {
+                continue;
+            };
             let table = self.table();
-            let is_here = table.logs.get(&key.0, partition).is_some() || table.broken.contains_key(&key);
-            lost.extend(
-                id.filter(|_| known.contains(&key) && !is_here)
-                    .map(|id| (id, partition)),
-            );
+            // The log may have moved to another log dir.
+            let is_here = table.logs.get(topic, *partition).is_some() || table.broken.contains_key(key);
+            // A folder with another topic id was set aside. That is a loss if the last shutdown saw the current topic here.
+            let is_gone = !folders.contains(key) || closed_ids.get(key) == Some(&short_id(id));
+            if is_gone && !is_here {
+                lost.push((id, *partition));
+            }
         }
         let lost = losses::add(dir.path(), lost)?;
         dir.extents.finish_loading();
@@ -275,8 +271,7 @@ impl LogDirs {
         for entry in std::fs::read_dir(dir.path())? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            // A symbolic link to a folder counts, too.
-            if !entry.path().is_dir() {
+            if !is_folder(&entry.path())? {
                 continue;
             }
             let (topic, partition, is_future) = match FolderName::parse(&name) {
@@ -481,4 +476,12 @@ fn at_clean_stop(dir: &Dir, name: &'static str) -> io::Result<Offsets> {
     let epoch = dir.last_stop.broker_epoch.filter(|_| dir.last_stop.clean);
     let is_of_last_stop = epoch.is_some() && sizes.get(&stop_key()).copied() == epoch;
     Ok(if is_of_last_stop { sizes } else { Offsets::new() })
+}
+
+/// Whether the path is a folder or a symbolic link to one. A link whose target is gone is neither.
+fn is_folder(path: &Path) -> io::Result<bool> {
+    match std::fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        found => Ok(found?.is_dir()),
+    }
 }

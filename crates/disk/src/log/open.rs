@@ -13,7 +13,7 @@ use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_doubt, segment_of};
+use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_doubt, note_start, segment_of};
 use crate::log::settings::LogSettings;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
@@ -198,10 +198,13 @@ impl Opening<'_> {
             return Ok(());
         }
         let stored = self.read_offset(folder::START)?.flatten().unwrap_or(0);
+        if stored >= claimed {
+            return Ok(());
+        }
         let by_epochs = self
             .stored_epochs(inventory)?
             .and_then(|entries| Some(entries.first()?.start));
-        if stored < claimed && by_epochs.is_some_and(|start| start < claimed) {
+        if by_epochs.is_some_and(|start| start < claimed) {
             self.warn(format!(
                 "the log start offset {claimed} of the checkpoint is wrong and is ignored"
             ));
@@ -415,11 +418,7 @@ impl Opening<'_> {
         }
         if log_start > base && self.read_offset(folder::START)?.flatten() < Some(log_start) {
             // A power failure has lost the file, or Kafka has moved the start. `confirm_log_start` relies on it.
-            replace(
-                &self.folder.named(folder::START),
-                log_start.to_string().as_bytes(),
-                false,
-            )?;
+            note_start(self.folder, log_start)?;
         }
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);

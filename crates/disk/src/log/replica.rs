@@ -832,6 +832,11 @@ pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
     replace::replace(&folder.named(folder::DOUBTFUL), from.to_string().as_bytes(), true)
 }
 
+/// Stores the log start offset in the folder, without flushing it.
+pub(crate) fn note_start(folder: &Folder, start: Offset) -> io::Result<()> {
+    replace::replace(&folder.named(folder::START), start.to_string().as_bytes(), false)
+}
+
 /// Wraps an error in the middle of a step that cannot be repeated. It loses its kind, so that running out of file
 /// descriptors takes the log offline here.
 pub(crate) fn half_done(error: io::Error) -> io::Error {

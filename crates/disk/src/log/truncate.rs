@@ -2,7 +2,7 @@
 
 use crate::log::dir::Dir;
 use crate::log::read::ReadError;
-use crate::log::replica::{Log, Writer, half_done};
+use crate::log::replica::{Log, Writer, half_done, note_start};
 use crate::storage::checkpoint::TopicPartition;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
@@ -77,7 +77,7 @@ impl Log {
     /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
-        replace::replace(&self.folder.named(folder::START), start.to_string().as_bytes(), false)?;
+        note_start(&self.folder, start)?;
         if epochs.truncate_start(start) {
             self.write_epochs(&epochs, false)?;
         }
