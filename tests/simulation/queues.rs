@@ -66,7 +66,7 @@ struct Confirmation {
     time: Instant,
 }
 
-/// What a consumer reports about a record that it has acquired.
+/// A consumer's acknowledgement of a record that it has acquired.
 #[derive(Clone, Copy)]
 struct Outcome {
     offset: i64,

@@ -99,7 +99,7 @@ pub struct Printing<'f> {
     patience: Duration,
     /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
     tells_events: bool,
-    /// What the tool does with a record that cannot be formatted, as a word for the log. `None` ends the tool.
+    /// The word that the log uses for the handling of a record that cannot be formatted. `None` ends the tool.
     pub on_error: Option<&'static str>,
     output: BufWriter<io::Stdout>,
     pub is_output_closed: bool,

@@ -12,6 +12,7 @@ use ottla_base::types::ErrorCode;
 use ottla_remote::client::Client;
 use ottla_remote::client::coordinators::Coordinated;
 use ottla_remote::client::failure::Failure;
+use ottla_remote::client::offsets::check_altered;
 use ottla_remote::client::partitions::{TopicPartition, by_topic};
 use ottla_schema::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -126,12 +127,7 @@ async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), F
     }
     let mut refused: Vec<(TopicPartition, i16)> = codes.into_iter().filter(|(_, code)| *code != 0).collect();
     java_order::sort_partitions(&mut refused, |(partition, _)| partition);
-    let names: Vec<String> = refused.iter().map(|(partition, _)| partition.to_string()).collect();
-    let message = format!(
-        "Failed altering group offsets for the following partitions: [{}]",
-        names.join(", ")
-    );
-    Failure::check(refused.first().map_or(0, |(_, code)| *code), Some(&message))
+    check_altered(&refused)
 }
 
 /// Deletes a group's state of whole topics, and prints the result for each.

@@ -76,8 +76,10 @@ impl Sharing {
             for partition in partitions {
                 let key = ShareKey::new(group, *topic_id, *partition);
                 let is_known = known.get(topic_id).is_some_and(|known| known.contains(partition));
+                // A state that the group knows may be in use, so it is created only if it is missing.
+                let newest_replaced = if is_known { 0 } else { wanted.epoch };
                 match self
-                    .initialize_one(&key, wanted.epoch, is_known, failure.is_none())
+                    .initialize_one(&key, wanted.epoch, newest_replaced, failure.is_none())
                     .await
                 {
                     Ok(()) => drop(done.entry(*topic_id).or_default().insert(*partition)),
@@ -88,14 +90,14 @@ impl Sharing {
         (done, failure)
     }
 
-    /// A state that `is_known` to the group may be in use, so it is created only if it is missing.
+    /// Keeps a stored state that has a start offset, or a later epoch than `newest_replaced`.
     ///
     /// Without `may_wait`, a coordinator that is not available is not asked again, so that it does not hold up the others.
     async fn initialize_one(
         &self,
         key: &ShareKey,
         state_epoch: i32,
-        is_known: bool,
+        newest_replaced: i32,
         may_wait: bool,
     ) -> Result<(), ShareError> {
         let ask = async |operation| {
@@ -107,7 +109,6 @@ impl Sharing {
         };
         // The group may have lost the record that names this state. A new state would skip or repeat records.
         let stored = ask(StateOperation::ReadSummary).await?;
-        let newest_replaced = if is_known { 0 } else { state_epoch };
         if stored.start_offset >= 0 || stored.state_epoch > newest_replaced {
             return Ok(());
         }

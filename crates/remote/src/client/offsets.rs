@@ -121,15 +121,15 @@ pub async fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<TopicPa
         })
     });
     let refused: Vec<(TopicPartition, i16)> = partitions.filter(|(_, code)| *code != 0).collect();
-    let Some((_, code)) = refused.first() else {
-        return Ok(());
-    };
+    check_altered(&refused)
+}
+
+/// Fails with the error of the first partition whose offset was refused, and names them all.
+pub fn check_altered(refused: &[(TopicPartition, i16)]) -> Result<(), Failure> {
     let names: Vec<String> = refused.iter().map(|(partition, _)| partition.to_string()).collect();
-    let names = names.join(", ");
-    Failure::check(
-        *code,
-        Some(&format!(
-            "Failed altering group offsets for the following partitions: [{names}]"
-        )),
-    )
+    let message = format!(
+        "Failed altering group offsets for the following partitions: [{}]",
+        names.join(", ")
+    );
+    Failure::check(refused.first().map_or(0, |(_, code)| *code), Some(&message))
 }

@@ -1,4 +1,4 @@
-//! What the page shows of share groups besides their members: start offsets, lag and redeliveries.
+//! Collects the start offsets, the lag and the redeliveries of share groups for the page.
 
 use crate::monitoring::page::cluster::Cluster;
 use compact_str::CompactString;

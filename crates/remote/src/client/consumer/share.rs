@@ -35,7 +35,7 @@ const CLOSING: Duration = Duration::from_secs(30);
 /// The acknowledge type for an offset without a record.
 const GAP: i8 = 0;
 
-/// What the application has done with a record. The numbers are those of the protocol.
+/// The application's verdict on a record. The numbers are those of the protocol.
 #[derive(Clone, Copy)]
 pub enum Outcome {
     Accept = 1,
