@@ -38,7 +38,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
 const RULES_OF_STORIES: [(&str, &str); 13] = [
     ("CompareLogEnds", "last-leader-lacks-end"),
-    ("CompareLogEnds", "last-leader-lost-power"),
+    ("CompareLogEnds", "all-lost-power"),
     ("LeaveDamagedLogs", "flushed-page-lost"),
     ("DropUnconfirmed", "diverged-and-trimmed"),
     ("HideLostStart", "last-leader-lacks-start"),

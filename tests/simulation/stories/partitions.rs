@@ -53,7 +53,13 @@ pub const ALL: &[Story] = &[
         Box::pin(last_leader_lacks(stage, Damage::MissingPartitions))
     }),
     story("last-leader-lost-power", CLUSTER, |stage| {
-        Box::pin(last_leader_lost_power(stage))
+        Box::pin(last_leader_lost_power(stage, false))
+    }),
+    story("all-lost-power", CLUSTER, |stage| {
+        Box::pin(last_leader_lost_power(stage, true))
+    }),
+    story("stale-replica-is-no-better", CLUSTER, |stage| {
+        Box::pin(stale_replica_is_no_better(stage))
     }),
     story("flushed-page-lost", CLUSTER, |stage| Box::pin(flushed_page_lost(stage))),
     story("diverged-and-trimmed", CLUSTER, |stage| {
@@ -276,7 +282,8 @@ async fn last_leader_lacks(stage: &Stage, damage: Damage) {
 }
 
 /// All brokers lose power. Only the last leader had not flushed its latest records, and nothing shows that they are gone.
-async fn last_leader_lost_power(stage: &Stage) {
+/// With `is_harder`, the logs of the others end with a torn batch, and the leader is killed before they are back.
+async fn last_leader_lost_power(stage: &Stage, is_harder: bool) {
     topics::LONG.create().await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(3).await;
@@ -286,6 +293,35 @@ async fn last_leader_lost_power(stage: &Stage) {
     stage.write(partition, 10).await;
     stage.fail_in_turn([1, 2, 3]).await;
     std::fs::write(&segment, flushed).expect("the folder of a node that does not run");
+    if is_harder {
+        for broker in [1, 2] {
+            let folder = stage.cluster.folder(broker).join(partition.to_string());
+            let doubted = stage.history.last_acknowledged(partition).unwrap_or(0) + 1;
+            let damaged = append_torn_batch(&folder)
+                .and_then(|()| std::fs::write(folder.join(".ottla_doubtful"), doubted.to_string()));
+            damaged.expect("the folder of a node that does not run");
+        }
+        stage.cluster.start(3);
+        sleep(Duration::from_secs(2)).await;
+        stage.cluster.kill(3).await;
+    }
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.write(partition, 1).await;
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// The log is empty at a high offset when the power fails. A replica that was away still has records, but only deleted ones.
+async fn stale_replica_is_no_better(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.let_lead(3).await;
+    stage.write(partition, 10).await;
+    stage.cluster.stop(1).await;
+    stage.write(partition, 10).await;
+    let end = stage.history.last_acknowledged(partition).unwrap_or(0) + 1;
+    Admin::new(stage.history.clone()).delete_below(partition, end).await;
+    stage.fail_in_turn([1, 2, 3]).await;
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.write(partition, 1).await;
     stage.let_lead(3).await;

@@ -51,6 +51,8 @@ pub async fn run(
         if make.await.is_err() {
             warn!("logs could not be made in the background; they are made when they are used");
         }
+        // The partitions may have their roles from an image that is not published yet.
+        published.wait_for(published.newest().offset).await;
         hosting.follow_losses(&published.image());
         tell_all(&hosting, &published, &*channel, &mut stop).await;
     }

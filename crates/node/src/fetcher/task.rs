@@ -262,6 +262,10 @@ impl Fetcher {
                     ))
                 }
             }
+            Meaning::Compare(theirs) => match partition.answer_comparison(epoch, theirs)? {
+                standing if standing != asked.standing => Ok(standing),
+                _ => Err(Rejection::new(ErrorCode::NotLeaderOrFollower, "it does not serve yet")),
+            },
             Meaning::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
             Meaning::Refused(error) => Err(Rejection::new(error, error.name())),
             Meaning::Outdated | Meaning::OutOfRange => partition.standing(epoch),

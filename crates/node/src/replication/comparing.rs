@@ -2,48 +2,54 @@
 //!
 //! The controller elects such a replica if no other one is known to be complete, typically after all brokers have
 //! stopped. The others may still have what it lacks, and would truncate that as soon as it led. So it first refuses all
-//! requests, and learns from the fetches of its followers where their logs end. If one of them has more, it adds that
-//! one to the ISR and reports its own log as lost (`placements.rs`), and the controller elects the other one. Otherwise it
-//! begins to serve.
+//! requests, and learns from the fetches of its followers where their logs end. If one of them has all its records and
+//! more, it adds that one to the ISR and reports its own log as lost (`placements.rs`), and the controller elects the other
+//! one. Otherwise it begins to serve. Followers that stay away for `replica.lag.time.max.ms` are not waited for.
 //!
-//! Followers that stay away for `replica.lag.time.max.ms` are not waited for.
+//! A later leader epoch does not prove that a follower has all records of an earlier one. So the leader's refusal names the
+//! end of its log, and a follower that has it names the leader's last epoch in its next fetch (`answer_comparison`).
+//! Kafka's followers ignore that, and count only if their last epoch is the leader's.
 
+use crate::replication::following::{Diverging, Standing};
 use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::{Held, Partition};
 use ottla_base::clock::Uptime;
+use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset};
+use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_decisions::metadata;
 use ottla_disk::log::Log;
+use ottla_schema::fetch_response::{EpochEndOffset, PartitionData};
+use ottla_schema::writer::Records;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use tracing::{error, warn};
 
-/// Where a log ends. Of two logs, the one with the later epoch has more records; the offset decides within an epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct LogEnd {
-    epoch: LeaderEpoch,
-    offset: Offset,
-}
+/// A follower that has not shown more records in this many fetches has none. The second one would do, but a response may be
+/// lost.
+const FETCHES: u32 = 3;
 
-impl LogEnd {
-    /// A log without an epoch is empty, or its follower does not vouch for it.
-    fn new(epoch: LeaderEpoch, offset: Offset) -> LogEnd {
-        let offset = if epoch < 0 { 0 } else { offset };
-        LogEnd { epoch, offset }
-    }
-
-    fn of(log: &Log) -> LogEnd {
-        let offset = log.end_as_leader();
-        LogEnd::new(log.epoch_at(offset - 1).unwrap_or(-1), offset)
-    }
-}
-
-/// The log ends that a new leader has learned so far.
+/// The leader's own log, and what it has learned of the others so far.
 #[derive(Debug)]
 pub(super) struct Comparison {
-    own: LogEnd,
+    /// The leader epoch at the end of the log; -1 if there is none.
+    epoch: LeaderEpoch,
+    end: Offset,
+    is_empty: bool,
+    /// Whether records are missing or damaged before the end.
+    has_hole: bool,
     began: Uptime,
-    followers: BTreeMap<NodeId, (LogEnd, FollowerFetch)>,
+    followers: BTreeMap<NodeId, Report>,
+}
+
+/// The fetches of one follower.
+#[derive(Debug, Default)]
+struct Report {
+    fetches: u32,
+    /// The latest leader epoch that it has named.
+    epoch: LeaderEpoch,
+    /// The fetch that has shown a better log than the leader's.
+    better: Option<FollowerFetch>,
 }
 
 /// The next step of a comparison.
@@ -55,16 +61,66 @@ enum Verdict {
 }
 
 impl Comparison {
+    fn new(log: &Log, began: Uptime) -> Comparison {
+        let end = log.end_as_leader();
+        let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
+        Comparison {
+            epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
+            end,
+            is_empty: last_epoch.is_none(),
+            has_hole: log.doubtful_from().is_some_and(|from| from < end),
+            began,
+            followers: BTreeMap::new(),
+        }
+    }
+
+    fn note(&mut self, epoch: LeaderEpoch, fetch: FollowerFetch) {
+        // Without an epoch, the offset is not that of a log (`BEHIND_ALL_LOGS`).
+        let has_all = epoch >= 0 && (epoch == self.epoch || (self.is_empty && epoch > self.epoch));
+        let has_more = fetch.offset > self.end || (fetch.offset == self.end && self.has_hole);
+        let report = self.followers.entry(fetch.id).or_default();
+        if report
+            .better
+            .is_some_and(|before| before.broker_epoch < fetch.broker_epoch)
+        {
+            *report = Report::default();
+        }
+        report.fetches = report.fetches.saturating_add(1);
+        report.epoch = report.epoch.max(epoch);
+        if has_all && has_more {
+            report.better = Some(fetch);
+        }
+    }
+
     /// `may_join` tells whether the controller would take the sender of a fetch into the ISR.
     fn verdict(&self, followers: usize, is_overdue: bool, may_join: impl Fn(&FollowerFetch) -> bool) -> Verdict {
-        if self.followers.len() < followers && !is_overdue {
+        let reports = || self.followers.values();
+        let known = reports().filter(|report| report.better.is_some() || report.fetches >= FETCHES);
+        if known.count() < followers && !is_overdue {
             return Verdict::Wait;
         }
-        let counts = |(end, fetch): &&(LogEnd, FollowerFetch)| *end > self.own && (!is_overdue || may_join(fetch));
-        match self.followers.values().filter(counts).max_by_key(|(end, _)| *end) {
-            Some((_, fetch)) if may_join(fetch) => Verdict::HandOver(*fetch),
+        let better = reports().filter_map(|report| Some((report.epoch, report.better?)));
+        let better = better.filter(|(_, fetch)| !is_overdue || may_join(fetch));
+        match better.max_by_key(|(epoch, fetch)| (*epoch, fetch.offset)) {
+            Some((_, fetch)) if may_join(&fetch) => Verdict::HandOver(fetch),
             Some(_) => Verdict::Wait,
             None => Verdict::Serve,
+        }
+    }
+
+    /// The response to a follower.
+    fn question(&self) -> PartitionData {
+        PartitionData {
+            error_code: ErrorCode::NotLeaderOrFollower.code(),
+            high_watermark: -1,
+            log_start_offset: if self.is_empty { self.end } else { -1 },
+            diverging_epoch: EpochEndOffset {
+                epoch: self.epoch,
+                end_offset: self.end,
+            },
+            records: Some(Records::default()),
+            aborted_transactions: None,
+            ..PartitionData::default()
         }
     }
 }
@@ -73,6 +129,9 @@ impl Partition {
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
     pub(super) fn update_comparison(&self, held: &mut Held, known: &metadata::Partition, lacks: bool) {
+        let is_last_resort = known.last_known_leaders.contains(&self.brokers.own)
+            || known.leader_recovery == metadata::LeaderRecovery::Recovering;
+        let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
         if known.leader != self.brokers.own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
             held.comparison = None;
             return;
@@ -83,27 +142,75 @@ impl Partition {
         if lacks {
             self.doubt_end(&held.log);
         }
-        let is_unproven = held.log.is_end_unproven() && known.isr.len() == 1;
-        let is_needed = is_unproven || held.log.doubtful_from().is_some();
-        held.comparison = is_needed.then(|| Comparison {
-            own: LogEnd::of(&held.log),
-            began: self.brokers.now(),
-            followers: BTreeMap::new(),
-        });
+        let is_unproven = (was_last_resort || held.log.is_end_unproven()) && known.isr.len() == 1;
+        let is_needed = is_unproven || held.log.doubtful_from().is_some() || held.comparison.is_some();
+        held.comparison = is_needed.then(|| Comparison::new(&held.log, self.brokers.now()));
     }
 
-    /// Notes where a follower's log ends, if this broker compares logs in the leader epoch that the fetch names.
-    pub(super) fn compare_with(&self, named: LeaderEpoch, last_epoch: LeaderEpoch, fetch: FollowerFetch) {
+    /// Notes where a follower's log ends, and returns the response to it. `None` unless this broker compares logs in the
+    /// leader epoch that the fetch names.
+    pub(super) fn compare_with(
+        &self,
+        named: LeaderEpoch,
+        last_epoch: LeaderEpoch,
+        fetch: FollowerFetch,
+    ) -> Option<PartitionData> {
+        let mut question = None;
         self.go_on_comparing(|held| {
             let is_follower = |held: &Held| held.leader.iter().any(|leader| leader.lock().has_follower(fetch.id));
             if named == held.role.leader_epoch
                 && is_follower(held)
                 && let Some(comparison) = &mut held.comparison
             {
-                let end = LogEnd::new(last_epoch, fetch.offset);
-                comparison.followers.insert(fetch.id, (end, fetch));
+                // No checksum covers the epoch of a batch, and no record has this epoch or a later one yet.
+                comparison.note(if last_epoch < named { last_epoch } else { -1 }, fetch);
+                question = Some(comparison.question());
             }
         });
+        question
+    }
+
+    /// The follower's side: the position to fetch from once more, if this log is longer than that of the leader, which
+    /// ends at `theirs`. Should the leader serve by then, it sees a divergence, and does not count this replica as in sync.
+    pub(crate) fn answer_comparison(&self, epoch: LeaderEpoch, theirs: Diverging) -> Result<Standing, Rejection> {
+        let (standing, log) = (self.standing(epoch)?, self.log());
+        // A log with a hole is still better than an empty one.
+        let end = if theirs.log_start == theirs.end {
+            log.end_as_leader()
+        } else {
+            standing.end
+        };
+        if end <= theirs.end {
+            return Ok(standing);
+        }
+        let common = log.epoch_end_offset(theirs.epoch);
+        let has_all = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
+        self.ahead_in.store(epoch, Ordering::Relaxed);
+        Ok(Standing {
+            end,
+            last_epoch: if has_all {
+                theirs.epoch
+            } else {
+                log.latest_epoch().unwrap_or(0)
+            },
+            is_to_be_cut: false,
+            is_start_unchecked: false,
+            ..standing
+        })
+    }
+
+    /// Call this when the leader has served a fetch. It will not make way for this follower any more.
+    pub(super) fn leader_serves(&self) {
+        if self.ahead_in.load(Ordering::Relaxed) >= 0 {
+            self.ahead_in.store(-1, Ordering::Relaxed);
+            // If this replica lacks records, it may have to be reported as lost again.
+            self.brokers.damage_found.notify_one();
+        }
+    }
+
+    /// Whether this follower has a longer log than the leader of this epoch had when it compared them.
+    pub(super) fn is_ahead_in(&self, epoch: LeaderEpoch) -> bool {
+        self.ahead_in.load(Ordering::Relaxed) == epoch
     }
 
     /// Ends a comparison whose time is up. Returns `false` if there was none.

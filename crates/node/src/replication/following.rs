@@ -218,6 +218,7 @@ impl Partition {
         act: impl FnOnce(&Held) -> Result<(), Rejection>,
     ) -> Result<Standing, Rejection> {
         self.follow(epoch, |held| {
+            self.leader_serves();
             if must_wait(held) {
                 let message =
                     "it has lost records, and copies them again once the controller does not elect it any more";
@@ -429,7 +430,7 @@ mod tests {
                 offset: 0,
                 log_start: 0,
             };
-            partition.compare_with(1, -1, nothing);
+            (0..3).for_each(|_| drop(partition.compare_with(1, -1, nothing)));
             assert_eq!(partition.log().doubtful_from(), remains);
         }
     }

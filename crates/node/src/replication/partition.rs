@@ -47,6 +47,8 @@ pub struct Partition {
     pub(super) copies_begun: AtomicU32,
     /// The leader epoch in which this follower has last compared the start of its empty log with the leader's.
     pub(super) start_checked_in: AtomicI32,
+    /// The leader epoch in which this follower has more records than its leader (`comparing.rs`); -1 if there is none.
+    pub(super) ahead_in: AtomicI32,
     /// The offset of the latest fetch of flushed records (`damage.rs`).
     pub(super) last_fetched: AtomicI64,
 }
@@ -57,6 +59,8 @@ pub(super) struct Held {
     pub role: Role,
     /// Whether the controller may elect this replica.
     pub may_be_elected: bool,
+    /// Whether the controller would elect this replica, or has elected the leader, only because none is known to be complete.
+    pub is_last_resort: bool,
     /// Whether the metadata has this replica in the ISR.
     pub is_in_isr: bool,
     /// The log dir of this replica according to the controller; `None` if the partition has no other replica.
@@ -146,6 +150,7 @@ impl Partition {
             log,
             role,
             may_be_elected: false,
+            is_last_resort: false,
             is_in_isr: false,
             directory: None,
             leader: None,
@@ -162,6 +167,7 @@ impl Partition {
             followers_waiting: Waiters::default(),
             copies_begun: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
+            ahead_in: AtomicI32::new(-1),
             last_fetched: AtomicI64::new(-1),
         }
     }
@@ -440,7 +446,8 @@ impl Partition {
         if !role.leads {
             if let Some(follower) = reading.follower {
                 let fetch = follower.fetching(wanted);
-                self.compare_with(wanted.current_leader_epoch, wanted.last_fetched_epoch, fetch);
+                let question = self.compare_with(wanted.current_leader_epoch, wanted.last_fetched_epoch, fetch);
+                return question.ok_or(ErrorCode::NotLeaderOrFollower);
             }
             // During a comparison, an offset that is missing here must not make a consumer reset its position.
             if !reading.any_replica || self.held().comparison.is_some() {

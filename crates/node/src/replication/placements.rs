@@ -7,7 +7,7 @@
 //! This file only keeps the list. `hosting.rs` fills it, and `chores/placing.rs` sends it as AssignReplicasToDirs.
 
 use ottla_base::locks::Mutex;
-use ottla_base::types::{NodeId, PartitionId, Uuid};
+use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
 use ottla_decisions::metadata::{Partition, directory};
 use std::collections::BTreeMap;
 
@@ -36,6 +36,8 @@ struct Lacking {
     is_reported: bool,
     /// Whether its log may be an old one, which lacks even records that were flushed long ago.
     is_outdated: bool,
+    /// The offset of the latest image that was applied. Two tasks apply images, so an older one may come later.
+    seen_at: Offset,
 }
 
 /// A replica whose log dir differs from the one in the cluster metadata.
@@ -55,6 +57,8 @@ pub struct OwnLog {
     pub is_doubtful: bool,
     /// Whether it has no records at all.
     pub is_empty: bool,
+    /// Whether it has more records than the leader, which makes way for it.
+    pub is_ahead: bool,
 }
 
 impl Placements {
@@ -98,21 +102,23 @@ impl Placements {
         self.state.lock().lacking.keys().copied().collect()
     }
 
-    /// Applies the metadata of a replica. Returns `true` if it lacked records and is complete now. `is_active` returns
-    /// `None` for a broker that is not registered.
+    /// Applies the metadata of a replica, from the image with the offset `seen_at`. Returns `true` if it lacked records and
+    /// is complete now. `is_active` returns `None` for a broker that is not registered.
     pub fn follow(
         &self,
         topic_id: Uuid,
         known: &Partition,
+        seen_at: Offset,
         own: Option<OwnLog>,
         is_active: impl Fn(NodeId) -> Option<bool>,
     ) -> bool {
         let replica = (topic_id, known.index);
         let mut state = self.state.lock();
         let State { untold, lacking } = &mut *state;
-        let Some(loss) = lacking.get_mut(&replica) else {
+        let Some(loss) = lacking.get_mut(&replica).filter(|loss| loss.seen_at <= seen_at) else {
             return false;
         };
+        loss.seen_at = seen_at;
         // If this replica leads, its records are all that is left, unless a follower in the ISR has what is damaged here.
         let steps_aside = known.isr.len() > 1 && own.is_some_and(|log| log.is_doubtful);
         let leads = known.leader == self.node_id && !steps_aside;
@@ -131,7 +137,8 @@ impl Placements {
         let is_useless = own.is_none_or(|log| log.is_empty) || (loss.is_outdated && is_last_leader);
         let is_worst = is_useless && known.replicas.iter().any(is_awaited);
         // The replica counts as lost as long as another one would make a better leader.
-        let is_lost = !is_whole && !leads && (is_worst || known.rivals(self.node_id).any(may_have_more));
+        let is_best = is_whole || leads || own.is_some_and(|log| log.is_ahead);
+        let is_lost = !is_best && (is_worst || known.rivals(self.node_id).any(may_have_more));
         let may_be_elected = known.may_be_elected(self.node_id);
         let told = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;
@@ -206,6 +213,7 @@ mod tests {
         directory: Some(REAL),
         is_doubtful: false,
         is_empty: false,
+        is_ahead: false,
     };
 
     fn partition(directory: Uuid, leader: NodeId, isr: &[NodeId], eligible: &[NodeId]) -> Partition {
@@ -224,7 +232,7 @@ mod tests {
 
     /// The log dir that is reported to the controller after this metadata change.
     fn told_after(placements: &Placements, known: &Partition, own: OwnLog) -> Option<Uuid> {
-        placements.follow(TOPIC, known, Some(own), |_| Some(false));
+        placements.follow(TOPIC, known, 0, Some(own), |_| Some(false));
         let untold = placements.untold();
         placements.told(&untold);
         untold.first().map(|placed| placed.directory)
@@ -257,7 +265,7 @@ mod tests {
     #[test]
     fn creating_or_moving_an_incomplete_log_does_not_report_it_as_complete() {
         let placements = lacking();
-        placements.follow(TOPIC, &partition(REAL, OTHER, &[OTHER, OWN], &[]), None, |_| {
+        placements.follow(TOPIC, &partition(REAL, OTHER, &[OTHER, OWN], &[]), 0, None, |_| {
             Some(false)
         });
         placements.place((TOPIC, 0), REAL);
@@ -268,7 +276,7 @@ mod tests {
         );
         placements.told(&untold);
         let known = partition(directory::LOST, OTHER, &[OTHER], &[OWN]);
-        placements.follow(TOPIC, &known, Some(WHOLE), |_| Some(false));
+        placements.follow(TOPIC, &known, 0, Some(WHOLE), |_| Some(false));
         placements.place((TOPIC, 0), REAL);
         assert!(placements.is_all_told());
     }
@@ -310,7 +318,7 @@ mod tests {
             ("the other one may have more", &both_lost, cut, true, false),
         ] {
             let placements = lacking();
-            placements.follow(TOPIC, known, Some(own), |_| is_registered.then_some(false));
+            placements.follow(TOPIC, known, 0, Some(own), |_| is_registered.then_some(false));
             let told = placements.untold().first().map(|placed| placed.directory);
             assert_eq!(told, leads.then_some(REAL), "{case}");
         }
@@ -346,10 +354,28 @@ mod tests {
     }
 
     #[test]
+    fn older_metadata_does_not_withdraw_the_report_of_a_leader_that_steps_aside() {
+        let placements = lacking();
+        let doubtful = Some(OwnLog {
+            is_doubtful: true,
+            ..WHOLE
+        });
+        for (seen_at, isr) in [(8, &[OWN, OTHER][..]), (7, &[OWN])] {
+            placements.follow(TOPIC, &partition(REAL, OWN, isr, &[]), seen_at, doubtful, |_| {
+                Some(true)
+            });
+            assert_eq!(
+                placements.untold().first().map(|placed| placed.directory),
+                Some(directory::LOST)
+            );
+        }
+    }
+
+    #[test]
     fn a_leader_does_not_count_as_lacking_records() {
         let placements = lacking();
         let known = partition(REAL, OWN, &[OWN, OTHER], &[]);
-        assert!(placements.follow(TOPIC, &known, Some(WHOLE), |_| Some(false)));
+        assert!(placements.follow(TOPIC, &known, 0, Some(WHOLE), |_| Some(false)));
         assert_eq!(placements.lacking(), []);
     }
 }

@@ -60,6 +60,7 @@ impl Broker {
             meta_properties::write(&folder.path().join(name), &meta, "today").unwrap();
         }
         let dirs = open(&folder);
+        dirs.load(&OneTopic, 2, NOW);
         Broker { folder, dirs }
     }
 
