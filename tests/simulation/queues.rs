@@ -85,16 +85,20 @@ struct Session {
     epoch: i32,
 }
 
+/// Sets the configs of the group.
+pub async fn configure() {
+    for (key, value) in [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.isolation.level", "read_committed"),
+        ("share.delivery.count.limit", &DELIVERY_LIMIT.to_string()),
+        ("share.record.lock.duration.ms", &LOCK_DURATION.as_millis().to_string()),
+    ] {
+        set_config(configs::GROUP, NAME, key, value).await;
+    }
+}
+
 impl Queue {
-    pub async fn configure(history: Arc<History>) -> Arc<Queue> {
-        for (key, value) in [
-            ("share.auto.offset.reset", "earliest"),
-            ("share.isolation.level", "read_committed"),
-            ("share.delivery.count.limit", &DELIVERY_LIMIT.to_string()),
-            ("share.record.lock.duration.ms", &LOCK_DURATION.as_millis().to_string()),
-        ] {
-            set_config(configs::GROUP, NAME, key, value).await;
-        }
+    pub fn new(history: Arc<History>) -> Arc<Queue> {
         let ledgers = Mutex::default();
         Arc::new(Queue { history, ledgers })
     }

@@ -4,6 +4,7 @@ use crate::cluster::{brokers, nodes};
 use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
+use crate::topics::SHARE_STATES;
 use ottla_base::record::batch::batches;
 use ottla_base::system::simulated::disk;
 use ottla_base::system::simulated::hosts::HostId;
@@ -148,6 +149,11 @@ pub fn compare(folder: &str, is_compacted: bool, history: &History) {
             Ok(content) => contents.push((node, content)),
             Err(why) => history.wrong(format_args!("{folder} of {node} cannot be read: {why}")),
         }
+    }
+    if folder.starts_with(SHARE_STATES) {
+        // Its coordinator writes snapshots at intervals, also while the brokers stop one after the other.
+        let end = contents.iter().map(|(_, content)| content.end).min().unwrap_or(0);
+        contents.iter_mut().for_each(|(_, content)| content.end = end);
     }
     if let Some(((first, content), others)) = contents.split_first() {
         for (node, other) in others {

@@ -200,6 +200,11 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     let quorum = Arc::new(QuorumChecks::new(history.clone()));
     wiretap::listen(quorum.clone());
     nodes().iter().for_each(|node| cluster.start(*node));
+    let has_queue = story.is_none() && Focus::of_this_run() == Focus::Partitions && chance::once_in(2);
+    if has_queue {
+        // Before the topics, so that no broker serves a ShareFetch with the default isolation level.
+        queues::configure().await;
+    }
     for topic in topics::ALL {
         topic.create().await;
     }
@@ -210,11 +215,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
     let (leave, leaving) = watch::channel(false);
-    let queue = if Focus::of_this_run() == Focus::Partitions && chance::once_in(2) {
-        Some(clients.start_queue(&history, &stopping, leaving).await)
-    } else {
-        None
-    };
+    let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
     // Runs on the clients' host, so that it survives faults until it is aborted.
     let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
@@ -354,14 +355,14 @@ impl Clients {
     }
 
     /// Starts two share consumers for each partition of the group. Its member stays until `leaving` changes.
-    async fn start_queue(
+    fn start_queue(
         &mut self,
         history: &Arc<History>,
         stopping: &watch::Receiver<bool>,
         leaving: watch::Receiver<bool>,
     ) -> Arc<Queue> {
         let own = hosts::current().expect("the host of the clients");
-        let queue = Queue::configure(history.clone()).await;
+        let queue = Queue::new(history.clone());
         tokio::spawn(own.own(queue.clone().stay_member(leaving)));
         for partition in queues::TOPICS.map(|topic| topic.partition(0)) {
             for number in 0..2 {
