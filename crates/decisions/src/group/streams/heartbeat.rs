@@ -27,7 +27,11 @@ use ottla_schema::create_topics_request::CreatableTopic;
 use ottla_schema::streams_group_heartbeat_response::{Status, StreamsGroupHeartbeatResponse, TaskIds};
 use ottla_schema::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_schema::streams_group_metadata_value::{LastAssignmentConfig, StreamsGroupMetadataValue};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// How long a member may report other tasks than it is assigned before it is told them again.
+const REPEAT_AFTER_MS: i64 = 10_000;
 
 /// The result of a heartbeat.
 pub struct StreamsHeartbeat {
@@ -248,7 +252,31 @@ impl StreamsGroup {
         }
     }
 
-    /// The response has the member's tasks if it joins or if they have changed. It always has all statuses.
+    /// Whether the response must have the member's tasks. A member that has missed a response reports its old tasks once,
+    /// and would keep them forever, as it does with Kafka. So they are repeated if it does not report the new ones soon.
+    fn needs_tasks(&mut self, turn: &Turn<'_>, request: &StreamsRequest, member: &Member, has_news: bool) -> bool {
+        let (out_of_step, now) = (&mut self.soft.out_of_step, turn.world.uptime);
+        let assigned = member.standing.assigned.keys();
+        let is_in_step = request
+            .owned()
+            .map(|owned| BTreeSet::from_iter(owned).iter().eq(assigned));
+        if has_news || is_in_step == Some(true) {
+            out_of_step.remove(&member.id);
+            return has_news;
+        }
+        if is_in_step == Some(false) {
+            if out_of_step.len() > self.membership.members.len() {
+                out_of_step.retain(|id, _| self.membership.members.contains_key(id));
+            }
+            out_of_step.entry(member.id.clone()).or_insert(now);
+        }
+        let is_due = out_of_step
+            .get(&member.id)
+            .is_some_and(|since| now - *since >= REPEAT_AFTER_MS);
+        is_due && out_of_step.remove(&member.id).is_some()
+    }
+
+    /// The response has the member's tasks if it needs them. It always has all statuses.
     fn answer(
         &mut self,
         turn: &Turn<'_>,
@@ -259,12 +287,13 @@ impl StreamsGroup {
         let member = &plan.member;
         let assigned = &member.standing.assigned;
         let has_news = request.fields.member_epoch == JOIN || *assigned != before.standing.assigned;
+        let is_told = self.needs_tasks(turn, request, member, has_news);
         let [active_tasks, standby_tasks, warmup_tasks] = ROLES.map(|role| {
             let entry = |subtopology_id, partitions| TaskIds {
                 subtopology_id,
                 partitions,
             };
-            has_news.then(|| list(assigned.keys(), role, entry))
+            is_told.then(|| list(assigned.keys(), role, entry))
         });
         let endpoint = &member.about.user_endpoint;
         if endpoint.is_some() && (has_news || *endpoint != before.about.user_endpoint) {

@@ -41,9 +41,11 @@ use crate::group::streams::tasks::{TaskEpochs, Tasks};
 use crate::group::streams::topology::Topology;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
+use ottla_base::clock::Uptime;
 use ottla_base::types::Offset;
 use ottla_schema::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_schema::streams_group_metadata_value::StreamsGroupMetadataValue;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The group type and the protocol type of streams groups.
@@ -82,6 +84,10 @@ pub struct StreamsGroup {
 /// State that is not written to the log. After a restart it is empty.
 #[derive(Default)]
 struct Soft {
+    /// Tells this group from a deleted one with the same id, whose background task may still be running.
+    identity: Arc<()>,
+    /// Members that have reported other tasks than they are assigned, with the time of that report.
+    out_of_step: BTreeMap<CompactString, Uptime>,
     settings: Option<(SettingsSource, Settings)>,
     hashes: TopicHashes,
     layout: Option<CachedLayout>,

@@ -8,7 +8,7 @@ use crate::group::Command;
 use crate::group::membership::{first_batch, write};
 use crate::group::records::Record;
 use crate::group::streams::assignor::{Candidate, assign};
-use crate::group::streams::layout::Layout;
+use crate::group::streams::layout::{BYTES_OF_TASK, Layout};
 use crate::group::streams::tasks::Tasks;
 use crate::group::streams::{Member, Settings, StreamsGroup};
 use crate::group::turn::Turn;
@@ -24,6 +24,7 @@ const MEMBER_WEIGHT: usize = 10;
 
 /// A target assignment that was computed for a group epoch.
 pub struct StreamsTargets {
+    group: Arc<()>,
     pub(super) epoch: i32,
     /// Sorted by member id.
     members: Vec<(CompactString, Arc<Tasks>)>,
@@ -38,6 +39,7 @@ impl StreamsTargets {
 
 /// Everything that an assignment depends on. It does not borrow from the group, so a background task can take it.
 pub struct AssignmentInput {
+    group: Arc<()>,
     epoch: i32,
     layout: Arc<Layout>,
     standby_replicas: usize,
@@ -48,8 +50,9 @@ pub struct AssignmentInput {
 impl AssignmentInput {
     /// Whether computing the assignment would delay other groups.
     pub fn takes_long(&self) -> bool {
-        let tasks = self.layout.tasks.values();
-        let tasks: usize = tasks.map(|range| usize::try_from(range.count).unwrap_or(0)).sum();
+        let tasks = self.layout.tasks.iter();
+        let tasks = tasks.map(|(id, range)| usize::try_from(range.count).unwrap_or(0) * (1 + id.len() / BYTES_OF_TASK));
+        let tasks: usize = tasks.sum();
         tasks.saturating_mul(self.standby_replicas + 1) + self.members.len() * MEMBER_WEIGHT > MOST_AT_ONCE
     }
 
@@ -57,6 +60,7 @@ impl AssignmentInput {
     pub fn assign(self) -> StreamsTargets {
         let targets = assign(&self.layout, &self.members, self.standby_replicas);
         StreamsTargets {
+            group: self.group,
             epoch: self.epoch,
             members: self.ids.into_iter().zip(targets.into_iter().map(Arc::new)).collect(),
         }
@@ -86,6 +90,7 @@ impl StreamsGroup {
             previous: self.target(&member.id),
         });
         AssignmentInput {
+            group: self.soft.identity.clone(),
             epoch,
             layout: layout.clone(),
             standby_replicas: usize::try_from(settings.standby_replicas).unwrap_or(0),
@@ -113,7 +118,8 @@ impl StreamsGroup {
     /// Writes one batch of the targets from a background task. If there are more, they come back with another command.
     pub(super) fn store_targets(&mut self, turn: &mut Turn<'_>, mut targets: StreamsTargets) {
         // The targets may belong to an earlier group with this id, which was deleted meanwhile.
-        let is_awaited = std::mem::take(&mut self.soft.is_assigning) && targets.epoch <= self.membership.epoch;
+        let is_awaited =
+            Arc::ptr_eq(&targets.group, &self.soft.identity) && std::mem::take(&mut self.soft.is_assigning);
         if !is_awaited || targets.epoch <= self.membership.target_epoch {
             return;
         }

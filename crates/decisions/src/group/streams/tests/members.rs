@@ -23,6 +23,20 @@ fn a_task_moves_only_after_its_owner_has_revoked_it() {
 }
 
 #[test]
+fn a_member_that_has_missed_the_response_with_its_tasks_gets_them_again() {
+    for (reported, repeated) in [(&[][..], Some(vec![2, 3])), (&[2, 3], None)] {
+        let mut world = two_members();
+        world.send(beat("a", 2));
+        world.send(owning("a", 2, &[0, 1], &[]));
+        assert_eq!(given(&world.send(beat("b", 3))), (3, Some(vec![2, 3])));
+        assert_eq!(given(&world.send(owning("b", 3, reported, &[]))), (3, None));
+        world.driver.sleep(10_000);
+        assert_eq!(given(&world.send(beat("b", 3))), (3, repeated));
+        assert_eq!(given(&world.send(beat("b", 3))), (3, None));
+    }
+}
+
+#[test]
 fn the_previous_epoch_is_accepted_only_from_a_member_without_revoked_tasks() {
     let mut world = two_members();
     world.send(beat("a", 2));
