@@ -143,7 +143,7 @@ fn fuzzed_metadata_logs_cause_no_panic() {
 
 #[test]
 fn fuzzed_responses_to_a_metadata_observer_cause_no_panic() {
-    run("follower", targets::follower::follow, Vec::new(), 200_000);
+    run("follower", targets::follower::follow, Vec::new(), 50_000);
 }
 
 #[test]

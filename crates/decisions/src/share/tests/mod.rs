@@ -7,14 +7,13 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::{ErrorCode, Offset};
 use std::ops::Range;
+use std::sync::LazyLock;
 
 /// The defaults: 5 deliveries, and locks of 30 seconds for up to 2,000 records.
 fn settings() -> ShareSettings {
-    ShareSettings::of(
-        "g",
-        &Image::default(),
-        &BrokerConfig::from_properties(&Default::default()).unwrap(),
-    )
+    static CONFIG: LazyLock<BrokerConfig> =
+        LazyLock::new(|| BrokerConfig::from_properties(&Default::default()).unwrap());
+    ShareSettings::of("g", &Image::default(), &CONFIG)
 }
 
 fn limits(member: &str, max_records: i64) -> AcquireLimits<'_> {

@@ -117,6 +117,9 @@ fn through_all_failures_no_accepted_record_returns_and_no_other_is_forgotten() {
         let (mut accepted, mut unstored, mut exhausted) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
         for step in 0..1_500 {
             let is_calm = step > 300;
+            if is_calm && store.start_offset() == END {
+                break;
+            }
             let limits = AcquireLimits {
                 is_strict: random.below(2) == 0,
                 ..limits("a", 1 + random.below(25) as i64)
