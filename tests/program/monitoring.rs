@@ -16,8 +16,8 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-struct Watched {
-    broker: Broker,
+pub struct Watched {
+    pub broker: Broker,
     http: u16,
     _folder: TestFolder,
 }
@@ -27,7 +27,7 @@ pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-fn start() -> Watched {
+pub fn start() -> Watched {
     let folder = TestFolder::make();
     let http = free_port();
     let start = Start::on(folder.path())
@@ -57,7 +57,7 @@ impl Watched {
     }
 
     /// Returns the value of each sample, by name with labels.
-    fn metrics(&self) -> BTreeMap<String, f64> {
+    pub fn metrics(&self) -> BTreeMap<String, f64> {
         let (status, text) = self.get("/metrics");
         assert_eq!(status, 200);
         let samples = text.lines().filter(|line| !line.starts_with('#'));

@@ -216,6 +216,24 @@ fn a_reset_takes_effect_although_an_earlier_consumer_is_still_connected() {
 }
 
 #[test]
+fn metrics_count_the_acknowledged_records_by_type() {
+    let watched = crate::monitoring::start();
+    let mut client = Client::connect(watched.broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    fill(&mut client);
+    coordinator(&mut client);
+    rewind(&mut client);
+    let mut consumer = Consumer::new(client, "a");
+    assert_eq!(consumer.fetch(), [(0, 3, 1)]);
+    consumer.acknowledge(&[RELEASE, ACCEPT, ACCEPT, ACCEPT]);
+    let metrics = watched.metrics();
+    let count =
+        |kind| metrics[&format!("kafka_server_sharegroupmetrics_recordacknowledgements_total{{ackType=\"{kind}\"}}")];
+    assert_eq!(["Accept", "Release", "Reject"].map(count), [3.0, 1.0, 0.0]);
+}
+
+#[test]
 fn a_new_group_of_the_same_name_gets_the_records_that_a_deleted_one_has_accepted() {
     let folder = TestFolder::make();
     let start = Start::on(folder.path()).set("share.coordinator.state.topic.num.partitions", "1");

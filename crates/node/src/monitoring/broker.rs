@@ -11,6 +11,7 @@ use crate::replication::traffic::{Count, Traffic};
 use crate::session::logins::Counts;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata;
+use ottla_decisions::share::AcknowledgeType::{Accept, Reject, Release, Renew};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -62,6 +63,22 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     write_totals(&hosted, exposition);
     write_partitions(&hosted, exposition);
     write_traffic(&services.partitions.hosting.brokers.topics.all(), exposition);
+    let mut acknowledged = exposition.family(
+        "kafka_server_sharegroupmetrics_recordacknowledgements_total",
+        Counter,
+        "Records that share consumers have acknowledged.",
+    );
+    for (name, kind) in [
+        ("Accept", Accept),
+        ("Release", Release),
+        ("Reject", Reject),
+        ("Renew", Renew),
+    ] {
+        acknowledged.is(
+            &[("ackType", &name)],
+            services.coordinators.sharing.acknowledged(kind).get(),
+        );
+    }
     let mut connections = exposition.family(
         "kafka_server_socket_server_metrics_connection_count",
         Gauge,

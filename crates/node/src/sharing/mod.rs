@@ -20,6 +20,7 @@ pub use state_client::StateClient;
 use crate::coordinator::Host;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::quorum::controller_channel::ControllerChannel;
+use crate::replication::traffic::Count;
 use crate::sharing::partition::LedPartition;
 use crate::sharing::sessions::Sessions;
 use compact_str::CompactString;
@@ -27,7 +28,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::system::Home;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::metadata::Image;
-use ottla_decisions::share::{Acknowledgement, ShareError, ShareKey, ShareSettings};
+use ottla_decisions::share::{AcknowledgeType, Acknowledgement, ShareError, ShareKey, ShareSettings};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -46,6 +47,8 @@ pub struct Sharing {
     /// The groups whose states are being created, reset or deleted.
     reserved: Mutex<HashSet<CompactString>>,
     runtime: Home,
+    /// The number of acknowledged records for each `AcknowledgeType`.
+    acknowledged: [Count; 5],
 }
 
 impl Sharing {
@@ -59,6 +62,7 @@ impl Sharing {
             sessions: Mutex::default(),
             reserved: Mutex::default(),
             runtime: Home::current(),
+            acknowledged: Default::default(),
         }
     }
 
@@ -121,7 +125,15 @@ impl Sharing {
         let applied = partition.change(|state| state.acknowledge(member, acknowledgements, now, settings))?;
         // A share partition that is still loading has handed out no records.
         applied.unwrap_or_else(|| Err(ErrorCode::InvalidRecordState.into()))?;
+        for Acknowledgement { offsets, kind } in acknowledgements {
+            self.acknowledged(*kind).add(offsets.end.abs_diff(offsets.start));
+        }
         partition.wake();
         Ok(partition.storing())
+    }
+
+    /// Counts the records that consumers have acknowledged in this way since the start.
+    pub fn acknowledged(&self, kind: AcknowledgeType) -> &Count {
+        &self.acknowledged[kind as usize]
     }
 }
