@@ -157,10 +157,11 @@ impl SharePartition {
         self.advance();
     }
 
-    /// Gives up the records below this offset, because they were deleted. Those that wait for a dead letter still get one.
+    /// Gives up the records below this offset, because they were deleted. A consumer may still acknowledge those that it
+    /// holds, and those that wait for a dead letter still get one.
     pub fn skip_to(&mut self, offset: Offset) {
         self.extend_to(offset, Delivery::Available, 0);
-        let is_open = |run: &Run| matches!(run.delivery, Delivery::Available | Delivery::Acquired(..));
+        let is_open = |run: &Run| run.delivery == Delivery::Available;
         self.settle(self.start..offset, |run| is_open(run).then_some(Delivery::Archived));
         self.advance();
     }

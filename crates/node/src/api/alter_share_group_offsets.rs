@@ -99,14 +99,13 @@ fn partitions_of(offsets: &Offsets) -> PartitionSet {
 }
 
 async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut Offsets) -> Result<(), ShareError> {
-    let _reservation = coordinators.sharing.reserve(group)?;
-    let state_epoch = change_partitions(
-        coordinators,
-        group,
-        PartitionsChange::BeginReset(partitions_of(offsets)),
-    )
-    .await?
-    .epoch;
+    let wanted = partitions_of(offsets);
+    let _reservation = (!wanted.is_empty())
+        .then(|| coordinators.sharing.reserve(group))
+        .transpose()?;
+    let state_epoch = change_partitions(coordinators, group, PartitionsChange::BeginReset(wanted))
+        .await?
+        .epoch;
     let began = Instant::now();
     for (topic_id, partitions) in offsets.values_mut() {
         for (index, offset) in partitions {

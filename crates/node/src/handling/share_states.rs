@@ -71,7 +71,8 @@ pub async fn delete_states(
     group: &CompactString,
     topics: Option<BTreeSet<Uuid>>,
 ) -> Result<BTreeMap<Uuid, Result<(), ShareError>>, ShareError> {
-    let _reservation = coordinators.sharing.reserve(group)?;
+    let has_work = topics.as_ref().is_none_or(|topics| !topics.is_empty());
+    let _reservation = has_work.then(|| coordinators.sharing.reserve(group)).transpose()?;
     let found = change_partitions(coordinators, group, PartitionsChange::BeginDelete(topics)).await?;
     let (mut results, mut deleted) = (BTreeMap::new(), BTreeSet::new());
     for (topic_id, partitions) in found.partitions {

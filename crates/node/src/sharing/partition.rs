@@ -57,6 +57,8 @@ struct Trace {
     state_epoch: i32,
     /// Whether records after the start offset are done with. A new group may have the same offset and epoch, but not those.
     has_finished_records: bool,
+    /// Whether records wait for their dead letters. They keep this share partition alive, even after its group was deleted.
+    has_dead_letters: bool,
 }
 
 impl Trace {
@@ -65,6 +67,7 @@ impl Trace {
             start_offset: state.start_offset,
             state_epoch: state.state_epoch,
             has_finished_records: state.delivery_complete_count > 0,
+            has_dead_letters: false,
         }
     }
 
@@ -72,13 +75,15 @@ impl Trace {
     fn is_in(self, stored: &ShareState) -> bool {
         (stored.start_offset, stored.state_epoch) == (self.start_offset, self.state_epoch)
             && !(self.has_finished_records && stored.delivery_complete_count == 0)
+            && !(self.has_dead_letters && stored.batches.is_empty())
     }
 }
 
 /// The next step of the task.
 enum Step {
     Check,
-    Write(ShareState),
+    /// The change, and the trace that it leaves.
+    Write(ShareState, Trace),
     /// Waits for a change, but not beyond this time.
     Wait(Option<Uptime>),
     End,
@@ -244,6 +249,7 @@ impl LedPartition {
             trace = Trace::of(&change);
             sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
         }
+        trace.has_dead_letters = loaded.has_dead_letters();
         if let Ok(records) = &mut self.state.lock().records {
             *records = Some(loaded);
         }
@@ -253,7 +259,14 @@ impl LedPartition {
 
     /// Fails if the stored state is not the one that this share partition has left there.
     async fn check(&self, sharing: &Sharing, expected: Trace) -> Result<(), ShareError> {
-        let stored = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
+        let mut stored = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
+        if expected.has_dead_letters {
+            stored.batches = sharing
+                .states
+                .ask(&self.key, StateOperation::Read(self.leader_epoch))
+                .await?
+                .batches;
+        }
         if expected.is_in(&stored) {
             Ok(())
         } else {
@@ -289,11 +302,11 @@ impl LedPartition {
                     self.state.lock().is_unchecked = false;
                     self.wake();
                 }
-                Step::Write(change) => {
+                Step::Write(change, trace) => {
                     if sharing.host.clock.uptime() > trusted_until {
                         self.check(sharing, stored).await?;
                     }
-                    stored = Trace::of(&change);
+                    stored = trace;
                     sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
                     trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
                     self.stored
@@ -331,7 +344,11 @@ impl LedPartition {
         }
         if let Some(change) = records.take_changes() {
             state.writes += 1;
-            return Step::Write(change);
+            let trace = Trace {
+                has_dead_letters,
+                ..Trace::of(&change)
+            };
+            return Step::Write(change, trace);
         }
         if state.leases == 0 && state.next_expiry.is_none() && !has_dead_letters {
             state.records = Err(ErrorCode::UnknownTopicOrPartition.into());

@@ -125,6 +125,8 @@ fn aborted_compacted_and_deleted_records_are_passed_over() {
     );
     partition.skip_to(8_500);
     assert_eq!(report(&mut partition, "a", 8_000..8_010, Release), Ok(()));
+    assert_eq!(report(&mut partition, "a", 8_020..8_030, Accept), Ok(()));
+    partition.skip_to(8_500);
     assert_eq!(
         fetch(&mut partition, &log, limits("a", 10), &settings),
         [(8_500..8_510, 1)]
