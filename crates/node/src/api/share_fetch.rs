@@ -25,6 +25,9 @@ use std::collections::BTreeMap;
 /// The value of `share_acquire_mode` with which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;
 
+/// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
+const WITHOUT_RECORDS: usize = 64;
+
 pub async fn handle(
     cx: &Context,
     metadata: &Metadata,
@@ -141,7 +144,8 @@ async fn fetch(
     };
     sharing::fetch(&coordinators.sharing, sources, limits).await;
     let deliveries = sources.iter().filter_map(|source| source.delivery.as_ref());
-    let bytes = deliveries.map(|delivery| delivery.batches.length as usize).sum();
+    let records: usize = deliveries.map(|delivery| delivery.batches.length as usize).sum();
+    let bytes = records + WITHOUT_RECORDS * sources.len();
     let pause_ms = quota.map_or(0, |quota| cx.fetched(&quota, bytes, 0));
     if pause_ms > 0 {
         sources

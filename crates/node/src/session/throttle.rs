@@ -22,6 +22,7 @@ use ottla_decisions::quota::samples::Samples;
 use ottla_schema::Message;
 use ottla_schema::fetch_request::FetchRequest;
 use ottla_schema::produce_request::ProduceRequest;
+use ottla_schema::share_fetch_request::ShareFetchRequest;
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -238,7 +239,7 @@ impl Context {
             _ if for_bytes_ms.max(for_time_ms) == 0 => return,
             _ if for_time_ms >= for_bytes_ms => (Use::Request, &usage.worked),
             ProduceRequest::KEY => (Use::Produce, &usage.produced),
-            FetchRequest::KEY => (Use::Fetch, &usage.fetched),
+            FetchRequest::KEY | ShareFetchRequest::KEY => (Use::Fetch, &usage.fetched),
             _ => return,
         };
         if let Some(quota) = self.quota(what) {

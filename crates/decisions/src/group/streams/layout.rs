@@ -29,7 +29,7 @@ const MOST_INPUTS: i64 = 250_000;
 /// A topic counts as one input for every so many bytes of its name.
 const BYTES_OF_INPUT: usize = 32;
 /// A subtopology counts as one more task for every so many bytes of its id, because a member's record has that id, too.
-pub const BYTES_OF_TASK: usize = 16;
+pub const BYTES_OF_TASK: usize = 4;
 /// How many missing topics a status names.
 const MOST_NAMED: usize = 3;
 
