@@ -38,7 +38,7 @@ import org.apache.kafka.server.fault.FaultHandlerException;
 import org.mockito.Mockito;
 
 /** The cluster that a test requests, with a process for each node. */
-class Cluster implements ClusterInstance {
+public class Cluster implements ClusterInstance {
     /** With ALONE, tests that request several controllers get one controller and one broker. */
     private static final boolean ALONE = System.getenv("ALONE") != null;
     private static final long PATIENCE_MS = 30_000;
@@ -55,7 +55,7 @@ class Cluster implements ClusterInstance {
     private boolean stopped;
     private Admin own;
 
-    Cluster(ClusterConfig asked, boolean combined) {
+    public Cluster(ClusterConfig asked, boolean combined) {
         this.config = ALONE ? alone(asked) : asked;
         this.combined = combined;
     }
@@ -69,7 +69,7 @@ class Cluster implements ClusterInstance {
         return ClusterConfig.builder(asked).setBrokers(1).setControllers(1).setServerProperties(properties).build();
     }
 
-    void format() throws Exception {
+    public void format() throws Exception {
         if (base != null) {
             return;
         }
