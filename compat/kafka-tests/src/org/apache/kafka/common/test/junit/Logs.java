@@ -23,6 +23,7 @@ import kafka.server.BrokerServer;
 import kafka.server.ReplicaManager;
 import org.apache.kafka.clients.admin.LogDirDescription;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.internals.Topic;
 import org.apache.kafka.common.record.internal.FileLogInputStream.FileChannelRecordBatch;
 import org.apache.kafka.common.record.internal.FileRecords;
 import org.apache.kafka.common.requests.ListOffsetsRequest;
@@ -49,6 +50,7 @@ class Logs {
         when(logs.currentDefaultConfig()).thenAnswer(call -> new LogConfig(Settings.current(node).extractLogConfigMap()));
         when(logs.liveLogDirs()).thenAnswer(call -> CollectionConverters.asScala(node.config.logDirs().stream().map(File::new).toList()).toSeq());
         when(logs.isLogDirOnline(anyString())).thenAnswer(call -> isOnline(node, call.getArgument(0)));
+        Compaction.of(logs, node);
         when(broker.logDirFailureChannel().hasOfflineLogDir(anyString())).thenAnswer(call -> !isOnline(node, call.getArgument(0)));
         ReplicaManager replicas = broker.replicaManager();
         when(replicas.logManager()).thenReturn(logs);
@@ -114,6 +116,9 @@ class Logs {
         when(log.numberOfSegments()).thenAnswer(call -> files(folder).length);
         when(log.size()).thenAnswer(call -> Arrays.stream(files(folder)).mapToLong(File::length).sum());
         when(log.logSegments()).thenAnswer(call -> Arrays.stream(files(folder)).map(Logs::segment).collect(Collectors.toList()));
+        if (partition.topic().equals(Topic.GROUP_METADATA_TOPIC_NAME)) {
+            Compaction.rollable(log, node);
+        }
         return Option.apply(log);
     }
 
@@ -128,12 +133,13 @@ class Logs {
         return found;
     }
 
-    private static File[] files(File folder) {
+    static File[] files(File folder) {
         return folder.listFiles((dir, name) -> name.endsWith(".log"));
     }
 
     private static LogSegment segment(File file) {
         LogSegment segment = mock(LogSegment.class);
+        when(segment.log()).thenAnswer(call -> FileRecords.open(file, false));
         when(segment.size()).thenAnswer(call -> (int) file.length());
         try {
             when(segment.read(anyLong(), anyInt())).thenAnswer(call -> read(file, call.getArgument(0)));
