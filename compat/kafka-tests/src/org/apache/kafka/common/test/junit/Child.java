@@ -19,6 +19,8 @@ import org.apache.kafka.storage.internals.checkpoint.CleanShutdownFileHandler;
 /** A node with its own folder and server.properties, and its current process. */
 abstract class Child {
     private static final String BINARY = System.getenv("OTTLA");
+    /** A node with an HTTP listener describes a config that Kafka does not have, which some tests do not expect. */
+    private static final boolean HTTP = System.getenv("NO_HTTP") == null;
     /** Other ports than those of the programs in compat/, which may run at the same time. */
     private static final String[] PORTS = System.getenv().getOrDefault("COMPAT_PORTS", "30000-32500").split("-");
     private static final int FIRST_PORT = Integer.parseInt(PORTS[0]);
@@ -98,7 +100,10 @@ abstract class Child {
 
     void start() throws IOException {
         forgetMounts();
-        ProcessBuilder builder = new ProcessBuilder(BINARY, "--config", home.resolve("server.properties").toString(), "--http", "127.0.0.1:" + counted.port);
+        ProcessBuilder builder = new ProcessBuilder(BINARY, "--config", home.resolve("server.properties").toString());
+        if (HTTP) {
+            builder.command().addAll(List.of("--http", "127.0.0.1:" + counted.port));
+        }
         if (System.getProperty(KERBEROS) != null) {
             builder.environment().put("KRB5_CONFIG", System.getProperty(KERBEROS));
         }
