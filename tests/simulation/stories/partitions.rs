@@ -55,6 +55,9 @@ pub const ALL: &[Story] = &[
     story("last-leader-lost-power", CLUSTER, |stage| {
         Box::pin(last_leader_lost_power(stage, false))
     }),
+    story("hole-is-not-copied", CLUSTER, |stage| {
+        Box::pin(hole_is_not_copied(stage))
+    }),
     story("all-lost-power", CLUSTER, |stage| {
         Box::pin(last_leader_lost_power(stage, true))
     }),
@@ -308,6 +311,21 @@ async fn last_leader_lost_power(stage: &Stage, is_harder: bool) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.write(partition, 1).await;
     stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// The last leader has lost its first segment. One follower lacks only the latest records, and the other one nearly all.
+async fn hole_is_not_copied(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    for (broker, batches) in [(1, 0), (2, 10), (3, 2)] {
+        stage.write_sized(partition, batches, 4_000, PATIENCE).await;
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::MissingFirstSegment, 3, "numbers-0");
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.write(partition, 1).await;
+    stage.let_lead(1).await;
     stage.judge(partition).await;
 }
 

@@ -28,10 +28,15 @@ use tracing::{error, warn};
 /// A follower that has not shown more records in this many fetches has none. The second one would do, but a response may be
 /// lost.
 const FETCHES: u32 = 3;
+/// A fetch is fresh for this long. Only then does the leader propose its sender for the ISR.
+const FRESH_MS: i64 = 100;
+/// A follower counts as gone if it has not fetched for this long.
+const SILENCE_MS: i64 = 5_000;
 
 /// The leader's own log, and what it has learned of the others so far.
 #[derive(Debug)]
 pub(super) struct Comparison {
+    leader_epoch: LeaderEpoch,
     /// The leader epoch at the end of the log; -1 if there is none.
     epoch: LeaderEpoch,
     end: Offset,
@@ -46,8 +51,9 @@ pub(super) struct Comparison {
 #[derive(Debug, Default)]
 struct Report {
     fetches: u32,
-    /// The latest leader epoch that it has named.
-    epoch: LeaderEpoch,
+    heard: Uptime,
+    /// The leader epoch and the offset at which its log ends, if it has named them.
+    end: Option<(LeaderEpoch, Offset)>,
     /// The fetch that has shown a better log than the leader's.
     better: Option<FollowerFetch>,
 }
@@ -61,10 +67,11 @@ enum Verdict {
 }
 
 impl Comparison {
-    fn new(log: &Log, began: Uptime) -> Comparison {
+    fn new(log: &Log, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
         let end = log.end_as_leader();
         let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
         Comparison {
+            leader_epoch,
             epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
             end,
             is_empty: last_epoch.is_none(),
@@ -74,10 +81,8 @@ impl Comparison {
         }
     }
 
-    fn note(&mut self, epoch: LeaderEpoch, fetch: FollowerFetch) {
-        // Without an epoch, the offset is not that of a log (`BEHIND_ALL_LOGS`).
-        let has_all = epoch >= 0 && (epoch == self.epoch || (self.is_empty && epoch > self.epoch));
-        let has_more = fetch.offset > self.end || (fetch.offset == self.end && self.has_hole);
+    /// `epoch` is the last one of the follower's log, as its fetch names it.
+    fn note(&mut self, epoch: LeaderEpoch, fetch: FollowerFetch, now: Uptime) {
         let report = self.followers.entry(fetch.id).or_default();
         if report
             .better
@@ -85,27 +90,57 @@ impl Comparison {
         {
             *report = Report::default();
         }
-        report.fetches = report.fetches.saturating_add(1);
-        report.epoch = report.epoch.max(epoch);
+        (report.fetches, report.heard) = (report.fetches.saturating_add(1), now);
+        // No checksum covers the epoch of a batch, and no record has the leader's new epoch or a later one yet.
+        let is_valid = |epoch: &LeaderEpoch| (0..self.leader_epoch).contains(epoch);
+        // Without an epoch, the offset is not that of a log (`BEHIND_ALL_LOGS`).
+        if !is_valid(&epoch) {
+            return;
+        }
+        let has_all = epoch == self.epoch || (self.is_empty && epoch > self.epoch);
+        let has_more = fetch.offset > self.end || (fetch.offset == self.end && self.has_hole);
         if has_all && has_more {
             report.better = Some(fetch);
+        }
+        if report.better.is_none() || (has_all && has_more) {
+            let own_epoch = LeaderEpoch::try_from(flip(fetch.log_start)).ok().filter(is_valid);
+            report.end = Some((own_epoch.unwrap_or(epoch), fetch.offset));
         }
     }
 
     /// `may_join` tells whether the controller would take the sender of a fetch into the ISR.
-    fn verdict(&self, followers: usize, is_overdue: bool, may_join: impl Fn(&FollowerFetch) -> bool) -> Verdict {
-        let reports = || self.followers.values();
+    fn verdict(
+        &self,
+        followers: usize,
+        now: Uptime,
+        longest_ms: i64,
+        may_join: impl Fn(&FollowerFetch) -> bool,
+    ) -> Verdict {
+        let (reports, is_overdue) = (|| self.followers.values(), now - self.began >= longest_ms);
         let known = reports().filter(|report| report.better.is_some() || report.fetches >= FETCHES);
         if known.count() < followers && !is_overdue {
             return Verdict::Wait;
         }
-        let better = reports().filter_map(|report| Some((report.epoch, report.better?)));
-        let better = better.filter(|(_, fetch)| !is_overdue || may_join(fetch));
-        match better.max_by_key(|(epoch, fetch)| (*epoch, fetch.offset)) {
-            Some((_, fetch)) if may_join(&fetch) => Verdict::HandOver(fetch),
+        let is_there =
+            |report: &Report| now - report.heard < SILENCE_MS && report.better.as_ref().is_some_and(&may_join);
+        let better = reports().filter(|report| report.better.is_some() && (!is_overdue || is_there(report)));
+        match better.max_by_key(|report| report.end) {
+            // An earlier fetch proves nothing, because the follower's disk may have failed since.
+            Some(best) if is_there(best) && now - best.heard < FRESH_MS => {
+                best.better.map_or(Verdict::Wait, Verdict::HandOver)
+            }
             Some(_) => Verdict::Wait,
             None => Verdict::Serve,
         }
+    }
+
+    /// The follower that most likely has the records that are missing in the middle of the leader's log.
+    fn favourite(&self) -> Option<NodeId> {
+        let followers = self
+            .followers
+            .iter()
+            .filter(|(_, report)| self.has_hole && report.end.is_some());
+        followers.max_by_key(|(_, report)| report.end).map(|(id, _)| *id)
     }
 
     /// The response to a follower.
@@ -125,14 +160,23 @@ impl Comparison {
     }
 }
 
+/// An answer names the leader's epoch as its last one. So the real one travels in place of the log start offset, as a
+/// negative number. This converts in both directions.
+fn flip(number: i64) -> i64 {
+    !number
+}
+
 impl Partition {
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
     pub(super) fn update_comparison(&self, held: &mut Held, known: &metadata::Partition, lacks: bool) {
-        let is_last_resort = known.last_known_leaders.contains(&self.brokers.own)
-            || known.leader_recovery == metadata::LeaderRecovery::Recovering;
+        let (own, is_unclean) = (
+            self.brokers.own,
+            known.leader_recovery == metadata::LeaderRecovery::Recovering,
+        );
+        let is_last_resort = is_unclean || (known.last_known_leaders.contains(&own) && !known.may_be_elected(own));
         let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
-        if known.leader != self.brokers.own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
+        if known.leader != own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
             held.comparison = None;
             return;
         }
@@ -142,9 +186,10 @@ impl Partition {
         if lacks {
             self.doubt_end(&held.log);
         }
-        let is_unproven = (was_last_resort || held.log.is_end_unproven()) && known.isr.len() == 1;
+        // Any other unclean election was asked for, so the missing replicas are not waited for.
+        let is_unproven = (was_last_resort || (held.log.is_end_unproven() && !is_unclean)) && known.isr.len() == 1;
         let is_needed = is_unproven || held.log.doubtful_from().is_some() || held.comparison.is_some();
-        held.comparison = is_needed.then(|| Comparison::new(&held.log, self.brokers.now()));
+        held.comparison = is_needed.then(|| Comparison::new(&held.log, known.leader_epoch, self.brokers.now()));
     }
 
     /// Notes where a follower's log ends, and returns the response to it. `None` unless this broker compares logs in the
@@ -162,8 +207,7 @@ impl Partition {
                 && is_follower(held)
                 && let Some(comparison) = &mut held.comparison
             {
-                // No checksum covers the epoch of a batch, and no record has this epoch or a later one yet.
-                comparison.note(if last_epoch < named { last_epoch } else { -1 }, fetch);
+                comparison.note(last_epoch, fetch, self.brokers.now());
                 question = Some(comparison.question());
             }
         });
@@ -186,13 +230,11 @@ impl Partition {
         let common = log.epoch_end_offset(theirs.epoch);
         let has_all = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
         self.ahead_in.store(epoch, Ordering::Relaxed);
+        let own_epoch = log.epoch_at(end - 1).or(log.latest_epoch()).unwrap_or(0);
         Ok(Standing {
             end,
-            last_epoch: if has_all {
-                theirs.epoch
-            } else {
-                log.latest_epoch().unwrap_or(0)
-            },
+            last_epoch: if has_all { theirs.epoch } else { own_epoch },
+            log_start: flip(own_epoch.into()),
             is_to_be_cut: false,
             is_start_unchecked: false,
             ..standing
@@ -259,9 +301,10 @@ impl Partition {
         if !leader.is_alone() {
             return Verdict::Wait;
         }
-        let is_overdue = self.brokers.now().0 - comparison.began.0 >= self.brokers.longest_lag_ms();
-        let active = self.brokers.active();
-        comparison.verdict(leader.follower_count(), is_overdue, |fetch| fetch.may_join(&active))
+        let (now, longest_ms, active) = (self.brokers.now(), self.brokers.longest_lag_ms(), self.brokers.active());
+        comparison.verdict(leader.follower_count(), now, longest_ms, |fetch| {
+            fetch.may_join(&active)
+        })
     }
 
     /// Proposes the follower for the ISR. Once it is in, this replica steps aside because its log is doubtful.
@@ -279,12 +322,13 @@ impl Partition {
     }
 
     fn begin_to_serve(&self, held: &mut Held) {
-        held.comparison = None;
+        let favourite = held.comparison.take().and_then(|comparison| comparison.favourite());
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);
         if let Some(leader) = &held.leader {
             let mut leader = leader.lock();
             leader.begin_at(held.log.end_offset());
+            leader.favour(favourite, self.brokers.now());
             self.advance(held, &leader);
         }
     }

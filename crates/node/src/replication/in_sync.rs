@@ -123,8 +123,11 @@ impl Partition {
     /// leader epoch, this broker's metadata may be outdated.
     pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
         let held = self.held();
-        match &held.leader {
-            Some(leader) if leader.lock().has_follower(id) => Ok(()),
+        match held.leader.as_ref().map(Mutex::lock) {
+            Some(mut leader) if leader.has_follower(id) => {
+                let is_admitted = leader.admits(id, self.brokers.longest_lag_ms(), || self.brokers.now());
+                is_admitted.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+            }
             _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),
             _ => Err(ErrorCode::NotLeaderOrFollower),
         }

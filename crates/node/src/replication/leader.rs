@@ -37,6 +37,8 @@ pub struct Leader {
     followers: Vec<Follower>,
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
+    /// The only follower that may fetch, with the time of its latest fetch: see `favour`.
+    favourite: Option<(NodeId, Uptime)>,
 }
 
 /// What the leader has learned from the fetches of one follower.
@@ -106,6 +108,7 @@ impl Leader {
             proposed: None,
             followers: Vec::new(),
             own_end: end,
+            favourite: None,
         };
         leader.set_followers(&known.replicas, now);
         leader
@@ -152,6 +155,26 @@ impl Leader {
     /// Lets the leader epoch begin at `end`, because the log may have been truncated since `begin`.
     pub(crate) fn begin_at(&mut self, end: Offset) {
         (self.epoch_start, self.own_end) = (end, end);
+    }
+
+    /// Lets only this follower fetch, as long as it does. The leader's log has a hole, so a follower that is further behind
+    /// would copy it without these records, and could then be elected.
+    pub(crate) fn favour(&mut self, follower: Option<NodeId>, now: Uptime) {
+        self.favourite = follower.map(|id| (id, now));
+    }
+
+    /// Whether a follower may fetch now.
+    pub(crate) fn admits(&mut self, id: NodeId, longest_lag_ms: i64, now: impl FnOnce() -> Uptime) -> bool {
+        let Some((favourite, heard)) = self.favourite else {
+            return true;
+        };
+        let now = now();
+        if id == favourite {
+            self.favourite = Some((id, now));
+        } else if now - heard > longest_lag_ms {
+            self.favourite = None;
+        }
+        id == favourite || self.favourite.is_none()
     }
 
     pub(crate) fn follower_count(&self) -> usize {
