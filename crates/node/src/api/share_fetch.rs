@@ -145,7 +145,7 @@ async fn fetch(
     sharing::fetch(&coordinators.sharing, sources, limits).await;
     let deliveries = sources.iter().filter_map(|source| source.delivery.as_ref());
     let records: usize = deliveries.map(|delivery| delivery.batches.length as usize).sum();
-    let bytes = records + WITHOUT_RECORDS * sources.len();
+    let bytes = records + WITHOUT_RECORDS * sources.len().max(1);
     let pause_ms = quota.map_or(0, |quota| cx.fetched(&quota, bytes, 0));
     if pause_ms > 0 {
         sources

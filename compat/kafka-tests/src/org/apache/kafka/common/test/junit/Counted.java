@@ -1,5 +1,9 @@
 package org.apache.kafka.common.test.junit;
 
+import static org.mockito.Mockito.mock;
+import static org.mockito.Mockito.when;
+
+import com.yammer.metrics.core.Meter;
 import com.yammer.metrics.core.MetricName;
 import com.yammer.metrics.core.MetricsRegistry;
 import java.io.IOException;
@@ -34,7 +38,17 @@ class Counted {
                 return node.brokers().stream().mapToDouble(broker -> broker.counted.read(KILLED)).sum();
             }
         });
+        Meter renewals = mock(Meter.class);
+        when(renewals.count()).thenAnswer(call -> node.brokers().stream().mapToLong(broker -> broker.counted.renewals()).sum());
+        String name = "RecordAcknowledgementsPerSec";
+        Registry.put(new MetricName("kafka.server", "ShareGroupMetrics", name, "ackType.Renew", "kafka.server:type=ShareGroupMetrics,name=" + name + ",ackType=Renew"), renewals);
         return metrics;
+    }
+
+    /** Number of records whose lock a share consumer has renewed. */
+    private long renewals() {
+        String line = samples("kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType=\"Renew\"}").get(0);
+        return (long) Double.parseDouble(line.substring(line.lastIndexOf(' ')));
     }
 
     /** Sum over all listeners. */
