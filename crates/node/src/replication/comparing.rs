@@ -40,6 +40,8 @@ pub(super) struct Comparison {
     /// The leader epoch at the end of the log; -1 if there is none.
     epoch: LeaderEpoch,
     end: Offset,
+    /// The records below this offset were deleted on purpose.
+    start: Offset,
     is_empty: bool,
     /// Whether records are missing or damaged before the end.
     has_hole: bool,
@@ -74,6 +76,7 @@ impl Comparison {
             leader_epoch,
             epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
             end,
+            start: log.log_start().min(log.doubtful_from().unwrap_or(end)),
             is_empty: last_epoch.is_none(),
             has_hole: log.doubtful_from().is_some_and(|from| from < end),
             began,
@@ -116,14 +119,16 @@ impl Comparison {
         longest_ms: i64,
         may_join: impl Fn(&FollowerFetch) -> bool,
     ) -> Verdict {
-        let (reports, is_overdue) = (|| self.followers.values(), now - self.began >= longest_ms);
+        let (reports, waited) = (|| self.followers.values(), now - self.began);
         let known = reports().filter(|report| report.better.is_some() || report.fetches >= FETCHES);
-        if known.count() < followers && !is_overdue {
+        if known.count() < followers && waited < longest_ms {
             return Verdict::Wait;
         }
         let is_there =
             |report: &Report| now - report.heard < SILENCE_MS && report.better.as_ref().is_some_and(&may_join);
-        let better = reports().filter(|report| report.better.is_some() && (!is_overdue || is_there(report)));
+        // A follower that is known to have more gets twice the time.
+        let is_awaited = |report: &Report| waited / 2 < longest_ms || is_there(report);
+        let better = reports().filter(|report| report.better.is_some() && is_awaited(report));
         match better.max_by_key(|report| report.end) {
             // An earlier fetch proves nothing, because the follower's disk may have failed since.
             Some(best) if is_there(best) && now - best.heard < FRESH_MS => {
@@ -148,7 +153,7 @@ impl Comparison {
         PartitionData {
             error_code: ErrorCode::NotLeaderOrFollower.code(),
             high_watermark: -1,
-            log_start_offset: if self.is_empty { self.end } else { -1 },
+            log_start_offset: self.start,
             diverging_epoch: EpochEndOffset {
                 epoch: self.epoch,
                 end_offset: self.end,
@@ -217,7 +222,12 @@ impl Partition {
     /// The follower's side: the position to fetch from once more, if this log is longer than that of the leader, which
     /// ends at `theirs`. Should the leader serve by then, it sees a divergence, and does not count this replica as in sync.
     pub(crate) fn answer_comparison(&self, epoch: LeaderEpoch, theirs: Diverging) -> Result<Standing, Rejection> {
-        let (standing, log) = (self.standing(epoch)?, self.log());
+        let log = self.log();
+        let common = log.epoch_end_offset(theirs.epoch);
+        let has_all = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
+        // Deleted records must not return if this replica takes over.
+        let start = if has_all { theirs.log_start } else { 0 };
+        let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
         // A log with a hole is still better than an empty one.
         let end = if theirs.log_start == theirs.end {
             log.end_as_leader()
@@ -227,8 +237,6 @@ impl Partition {
         if end <= theirs.end {
             return Ok(standing);
         }
-        let common = log.epoch_end_offset(theirs.epoch);
-        let has_all = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
         self.ahead_in.store(epoch, Ordering::Relaxed);
         let own_epoch = log.epoch_at(end - 1).or(log.latest_epoch()).unwrap_or(0);
         Ok(Standing {
@@ -341,5 +349,88 @@ impl Partition {
         doubted
             .inspect_err(|error| error!("{}-{} cannot be marked as doubtful: {error}", self.topic, self.index))
             .is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONGEST_MS: i64 = 30_000;
+
+    /// The leader has begun epoch 9 at offset 100, and its last record has epoch 4.
+    fn comparison() -> Comparison {
+        Comparison {
+            leader_epoch: 9,
+            epoch: 4,
+            end: 100,
+            start: 0,
+            is_empty: false,
+            has_hole: false,
+            began: Uptime(0),
+            followers: BTreeMap::new(),
+        }
+    }
+
+    /// A follower, the epoch that it names, the epoch of its last record, and its log end offset.
+    type Answer = (NodeId, LeaderEpoch, LeaderEpoch, Offset);
+
+    fn answer(comparison: &mut Comparison, (id, named, own_epoch, offset): Answer, now: i64) {
+        let fetch = FollowerFetch {
+            id,
+            broker_epoch: 1,
+            offset,
+            log_start: flip(own_epoch.into()),
+        };
+        (0..FETCHES).for_each(|_| comparison.note(named, fetch, Uptime(now)));
+    }
+
+    /// The broker that will lead, if that is decided. The leader is broker 1.
+    fn next_leader(comparison: &Comparison, now: i64) -> Option<NodeId> {
+        match comparison.verdict(2, Uptime(now), LONGEST_MS, |_| true) {
+            Verdict::Wait => None,
+            Verdict::HandOver(fetch) => Some(fetch.id),
+            Verdict::Serve => Some(1),
+        }
+    }
+
+    #[test]
+    fn only_a_follower_with_all_records_of_the_leader_and_more_takes_over() {
+        let behind = (3, 4, 4, 50);
+        for (case, answers, expected) in [
+            ("equal", [(2, 4, 4, 100), behind], 1),
+            ("longer", [(2, 4, 4, 101), behind], 2),
+            ("a later epoch with fewer records", [(2, 5, 5, 90), behind], 1),
+            ("longer, but diverged", [(2, 5, 5, 200), behind], 1),
+            ("it names no log end", [(2, -1, -1, Offset::MAX), behind], 1),
+            ("the later last record wins", [(2, 4, 4, 300), (3, 4, 6, 200)], 3),
+            ("an impossible epoch does not", [(2, 4, 256, 150), (3, 4, 6, 200)], 3),
+        ] {
+            let mut comparison = comparison();
+            answers.into_iter().for_each(|one| answer(&mut comparison, one, 0));
+            assert_eq!(next_leader(&comparison, 0), Some(expected), "{case}");
+        }
+    }
+
+    #[test]
+    fn an_equal_log_is_better_than_one_with_a_hole() {
+        let mut comparison = Comparison {
+            has_hole: true,
+            ..comparison()
+        };
+        [(2, 4, 4, 50), (3, 4, 4, 100)]
+            .into_iter()
+            .for_each(|one| answer(&mut comparison, one, 0));
+        assert_eq!(next_leader(&comparison, 0), Some(3));
+    }
+
+    #[test]
+    fn a_silent_follower_is_awaited_for_a_while_and_longer_if_it_has_more() {
+        for (offset, limit) in [(100, LONGEST_MS), (200, 2 * LONGEST_MS)] {
+            let mut comparison = comparison();
+            answer(&mut comparison, (2, 4, 4, offset), 0);
+            assert_eq!(next_leader(&comparison, limit - 1), None);
+            assert_eq!(next_leader(&comparison, limit), Some(1));
+        }
     }
 }

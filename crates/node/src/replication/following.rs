@@ -231,7 +231,7 @@ impl Partition {
 
     /// Runs `act` under the lock on the role if this broker still follows in `epoch`, and returns the state of the log
     /// after it.
-    fn follow(
+    pub(super) fn follow(
         &self,
         epoch: LeaderEpoch,
         act: impl FnOnce(&Held) -> Result<(), Rejection>,
