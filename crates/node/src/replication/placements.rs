@@ -339,6 +339,20 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_log_may_be_elected_once_the_brokers_of_all_other_replicas_are_back() {
+        let known = partition(directory::LOST, NO_LEADER, &[], &[OWN]);
+        let empty = Some(OwnLog {
+            is_empty: true,
+            ..WHOLE
+        });
+        for (is_active, told) in [(false, None), (true, Some(REAL))] {
+            let placements = lacking();
+            placements.follow(TOPIC, &known, 0, empty, |_| Some(is_active));
+            assert_eq!(placements.untold().first().map(|placed| placed.directory), told);
+        }
+    }
+
+    #[test]
     fn a_leader_with_a_doubtful_log_still_reports_the_dir_that_it_moves_to() {
         const NEW: Uuid = Uuid([12; 16]);
         let placements = lacking();

@@ -275,20 +275,21 @@ impl<'a> Counting<'a> {
 
     /// Many subtopologies may read the same large topic, so a small topology can have very many tasks.
     fn check_size(&self, tasks: &BTreeMap<Arc<str>, TaskRange>) -> Result<(), Failure> {
-        let (mut all, mut read) = (0, 0);
+        let (mut all, mut for_ids, mut read) = (0, 0, 0);
         for subtopology in &self.subtopologies {
             let range = tasks.get(subtopology.subtopology_id.as_str());
             let count = range.map_or(0, |range| i64::from(range.count));
-            all += count + (subtopology.subtopology_id.len() / BYTES_OF_TASK) as i64;
+            all += count;
+            for_ids += (subtopology.subtopology_id.len() / BYTES_OF_TASK) as i64;
             let weights = inputs(subtopology).map(|name| name.len().div_ceil(BYTES_OF_INPUT));
             read += count * weights.sum::<usize>() as i64;
         }
-        if all <= MOST_TASKS && read <= MOST_INPUTS {
+        if all + for_ids <= MOST_TASKS && read <= MOST_INPUTS {
             return Ok(());
         }
         Err(Failure::Invalid(invalid(format!(
             "The topology has {all} tasks with {read} inputs, but at most {MOST_TASKS} tasks with {MOST_INPUTS} inputs are \
-             supported."
+             supported. Its long subtopology ids count as {for_ids} more tasks."
         ))))
     }
 }

@@ -84,6 +84,7 @@ fn replicated(index: PartitionId, directory: Uuid, isr: Vec<NodeId>) -> Partitio
         replicas: vec![NODE, OTHER],
         isr,
         leader: OTHER,
+        leader_epoch: 0,
         directories: vec![directory, ONE],
         ..Default::default()
     }
@@ -97,6 +98,7 @@ fn cluster_of(partitions: &[PartitionRecord]) -> (Arc<Image>, Changes) {
     };
     let other = RegisterBrokerRecord {
         broker_id: OTHER,
+        fenced: true,
         ..Default::default()
     };
     let own = RegisterBrokerRecord {
@@ -169,23 +171,6 @@ async fn after(broker: &Broker, directory: Uuid, isr: Vec<NodeId>) -> Vec<Uuid> 
     let (image, changes) = cluster_of(&[replicated(0, directory, isr)]);
     broker.hosting.apply(&image, &changes, &live, 0);
     broker.placed().await
-}
-
-#[tokio::test]
-async fn an_unused_replica_does_not_keep_an_empty_last_leader_waiting() {
-    let folder = Scratch::make().unwrap();
-    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
-    broker.placed().await;
-    let live = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
-    let (image, changes) = cluster_of(&[PartitionRecord {
-        leader: metadata::NO_LEADER,
-        directories: vec![ONE, directory::LOST],
-        last_known_elr: Some(vec![OTHER]),
-        ..replicated(0, ONE, Vec::new())
-    }]);
-    broker.hosting.apply(&image, &changes, &live, 0);
-    assert_eq!(broker.placed().await, [directory::LOST]);
-    assert_eq!(after(&broker, directory::LOST, vec![OTHER, NODE]).await, [ONE]);
 }
 
 #[tokio::test]

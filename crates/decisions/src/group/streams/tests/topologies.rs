@@ -144,6 +144,10 @@ fn a_topology_that_can_never_work_is_refused() {
         (vec![out_of_range], "refers to a topic that it does not read"),
         (vec![counted_store], "must have an undefined partition count"),
         (many_tasks, "50005 tasks"),
+        (
+            Vec::from_iter((0..3_000).map(|id| reading(&format!("{id:0200}"), &["two"]))),
+            "count as 150000 more tasks",
+        ),
     ] {
         let verdict = verdict(subtopologies);
         assert!(
