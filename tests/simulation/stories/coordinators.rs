@@ -26,6 +26,9 @@ pub const ALL: &[Story] = &[
     story("damaged-coordinator-starts-first", CLUSTER, |stage| {
         Box::pin(damaged_coordinator_starts_first(stage))
     }),
+    story("damaged-coordinator-may-write-alone", CLUSTER, |stage| {
+        Box::pin(damaged_coordinator_may_write_alone(stage))
+    }),
     story("transaction-left-alone", CLUSTER, |stage| {
         Box::pin(transaction_left_alone(stage))
     }),
@@ -112,6 +115,22 @@ async fn damaged_coordinator_starts_first(stage: &Stage) {
     stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
     stage.cluster.start(3);
     sleep(Duration::from_secs(5)).await;
+    stage.cluster.start(1);
+    stage.cluster.start(2);
+    stage.expect_commit(1).await;
+}
+
+/// The same with `min.insync.replicas` 1, which is the default. The other brokers come a moment later.
+async fn damaged_coordinator_may_write_alone(stage: &Stage) {
+    stage.commit(1).await;
+    set_config(TOPIC, "__consumer_offsets", "min.insync.replicas", "1").await;
+    stage.let_lead(3).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(1)).await;
     stage.cluster.start(1);
     stage.cluster.start(2);
     stage.expect_commit(1).await;

@@ -1,7 +1,8 @@
 //! Reads a partition of an internal topic from beginning to end, to rebuild the state of its coordinator.
 //!
-//! If the log is damaged and another replica is in sync, that one takes over. Otherwise records that cannot be read are
-//! skipped and logged, so that one bad record does not make the whole partition unavailable.
+//! If the log is damaged and another replica is in sync, that one takes over. A new leader waits for one to join.
+//! Otherwise records that cannot be read are skipped and logged, so that one bad record does not make the whole partition
+//! unavailable.
 
 use crate::replication::partition::Partition;
 use bytes::Bytes;
@@ -64,6 +65,12 @@ pub fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() 
 /// Passes all events in a partition to `apply`, with their offsets.
 fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event<'_, R>)) -> Result<(), String> {
     let log = partition.log();
+    // A missing segment causes no error below.
+    if let Some(from) = log.doubtful_from().filter(|_| partition.expects_followers()) {
+        return Err(format!(
+            "its log lacks records from offset {from} on, so it waits for the other replicas"
+        ));
+    }
     let end = log.end_offset();
     let mut next = log.log_start();
     while next < end {
@@ -88,7 +95,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                     "its log is damaged at offset {before}, so another replica has to lead"
                 ));
             }
-            if !partition.has_enough_in_sync() {
+            if !partition.has_enough_in_sync() || partition.expects_followers() {
                 return Err(format!(
                     "its log is damaged at offset {before}, so it waits for the other replicas"
                 ));

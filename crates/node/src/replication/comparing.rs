@@ -139,13 +139,10 @@ impl Comparison {
         }
     }
 
-    /// The follower that most likely has the records that are missing in the middle of the leader's log.
-    fn favourite(&self) -> Option<NodeId> {
-        let followers = self
-            .followers
-            .iter()
-            .filter(|(_, report)| self.has_hole && report.end.is_some());
-        followers.max_by_key(|(_, report)| report.end).map(|(id, _)| *id)
+    /// If the leader's log has a hole: how far the follower has come that most likely has these records.
+    fn best_end(&self) -> Option<Offset> {
+        let ends = self.followers.values().filter_map(|report| report.end);
+        ends.max().filter(|_| self.has_hole).map(|(_, end)| end.min(self.end))
     }
 
     /// The response to a follower.
@@ -330,13 +327,13 @@ impl Partition {
     }
 
     fn begin_to_serve(&self, held: &mut Held) {
-        let favourite = held.comparison.take().and_then(|comparison| comparison.favourite());
+        let best_end = held.comparison.take().and_then(|comparison| comparison.best_end());
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);
         if let Some(leader) = &held.leader {
             let mut leader = leader.lock();
             leader.begin_at(held.log.end_offset());
-            leader.favour(favourite, self.brokers.now());
+            leader.refuse_below(best_end, self.brokers.now());
             self.advance(held, &leader);
         }
     }

@@ -52,6 +52,12 @@ impl Partition {
             && may_take_long(|| has_wrong_checksum(log, offset))
     }
 
+    /// Whether this broker has led for so short a time that complete replicas may still join the ISR.
+    pub(crate) fn expects_followers(&self) -> bool {
+        let elected_at = self.held().leader.as_ref().map(|leader| leader.lock().elected_at());
+        elected_at.is_some_and(|at| self.brokers.now() - at < self.brokers.longest_lag_ms())
+    }
+
     fn has_followers_in_sync(&self) -> bool {
         let held = self.held();
         let leader = held.leader.as_ref().filter(|_| held.role.leads);

@@ -121,11 +121,11 @@ impl Partition {
 
     /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a
     /// leader epoch, this broker's metadata may be outdated.
-    pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
+    pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch, offset: Offset) -> Result<(), ErrorCode> {
         let held = self.held();
         match held.leader.as_ref().map(Mutex::lock) {
             Some(mut leader) if leader.has_follower(id) => {
-                let is_admitted = leader.admits(id, self.brokers.longest_lag_ms(), || self.brokers.now());
+                let is_admitted = leader.admits(offset, self.brokers.longest_lag_ms(), || self.brokers.now());
                 is_admitted.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
             }
             _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),

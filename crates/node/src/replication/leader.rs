@@ -37,8 +37,9 @@ pub struct Leader {
     followers: Vec<Follower>,
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
-    /// The only follower that may fetch, with the time of its latest fetch: see `favour`.
-    favourite: Option<(NodeId, Uptime)>,
+    /// The lowest offset that followers may fetch, with the time of the latest such fetch: see `refuse_below`.
+    floor: Option<(Offset, Uptime)>,
+    elected_at: Uptime,
 }
 
 /// What the leader has learned from the fetches of one follower.
@@ -108,7 +109,8 @@ impl Leader {
             proposed: None,
             followers: Vec::new(),
             own_end: end,
-            favourite: None,
+            floor: None,
+            elected_at: now,
         };
         leader.set_followers(&known.replicas, now);
         leader
@@ -157,24 +159,27 @@ impl Leader {
         (self.epoch_start, self.own_end) = (end, end);
     }
 
-    /// Lets only this follower fetch, as long as it does. The leader's log has a hole, so a follower that is further behind
-    /// would copy it without these records, and could then be elected.
-    pub(crate) fn favour(&mut self, follower: Option<NodeId>, now: Uptime) {
-        self.favourite = follower.map(|id| (id, now));
+    /// Refuses fetches below this offset, as long as a follower fetches above it. The leader's log has a hole, so a follower
+    /// that is further behind would copy it without these records, and could then be elected.
+    pub(crate) fn refuse_below(&mut self, offset: Option<Offset>, now: Uptime) {
+        self.floor = offset.map(|offset| (offset, now));
     }
 
-    /// Whether a follower may fetch now.
-    pub(crate) fn admits(&mut self, id: NodeId, longest_lag_ms: i64, now: impl FnOnce() -> Uptime) -> bool {
-        let Some((favourite, heard)) = self.favourite else {
-            return true;
-        };
+    /// Whether a follower may fetch from this offset now.
+    pub(crate) fn admits(&mut self, offset: Offset, longest_lag_ms: i64, now: impl FnOnce() -> Uptime) -> bool {
+        let Some((floor, heard)) = self.floor else { return true };
         let now = now();
-        if id == favourite {
-            self.favourite = Some((id, now));
+        if offset >= floor {
+            self.floor = Some((floor, now));
         } else if now - heard > longest_lag_ms {
-            self.favourite = None;
+            self.floor = None;
         }
-        id == favourite || self.favourite.is_none()
+        offset >= floor || self.floor.is_none()
+    }
+
+    /// When this leader epoch began.
+    pub(crate) fn elected_at(&self) -> Uptime {
+        self.elected_at
     }
 
     pub(crate) fn follower_count(&self) -> usize {

@@ -455,7 +455,7 @@ impl Partition {
             }
         }
         if let Some(follower) = reading.follower {
-            self.check_follower(follower.id, wanted.current_leader_epoch)?;
+            self.check_follower(follower.id, wanted.current_leader_epoch, wanted.offset)?;
         }
         let log = self.log();
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
