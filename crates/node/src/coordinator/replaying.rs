@@ -65,11 +65,8 @@ pub fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() 
 /// Passes all events in a partition to `apply`, with their offsets.
 fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event<'_, R>)) -> Result<(), String> {
     let log = partition.log();
-    // A missing segment causes no error below.
-    if let Some(from) = log.doubtful_from().filter(|_| partition.expects_followers()) {
-        return Err(format!(
-            "its log lacks records from offset {from} on, so it waits for the other replicas"
-        ));
+    if partition.awaits_repair(&log) {
+        return Err("its log lacks records, so it waits for the other replicas".into());
     }
     let end = log.end_offset();
     let mut next = log.log_start();

@@ -58,6 +58,12 @@ impl Partition {
         elected_at.is_some_and(|at| self.brokers.now() - at < self.brokers.longest_lag_ms())
     }
 
+    /// Whether readers have to wait, because this log has a hole and a complete replica may take over soon. They would pass
+    /// over a missing segment without an error, and miss its records and abort markers.
+    pub(crate) fn awaits_repair(&self, log: &Log) -> bool {
+        log.doubtful_from().is_some() && self.expects_followers()
+    }
+
     fn has_followers_in_sync(&self) -> bool {
         let held = self.held();
         let leader = held.leader.as_ref().filter(|_| held.role.leads);

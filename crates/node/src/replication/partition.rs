@@ -458,6 +458,9 @@ impl Partition {
             self.check_follower(follower.id, wanted.current_leader_epoch, wanted.offset)?;
         }
         let log = self.log();
+        if reading.follower.is_none() && self.awaits_repair(&log) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
         let mut answer = offsets_of(&log);
@@ -467,6 +470,8 @@ impl Partition {
         {
             // This log may begin later only because it has lost segments. Followers must keep theirs.
             answer.log_start_offset = answer.log_start_offset.min(from);
+            // With a higher one, a follower would drop its uncommitted records to fetch them again, and get the hole.
+            answer.high_watermark = answer.high_watermark.min(wanted.offset);
         }
         if let Some(diverging) = divergence(&log, wanted)? {
             answer.diverging_epoch = diverging;

@@ -126,6 +126,9 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
         return Ok(Attempt::Nothing);
     };
     let (log, upto) = (lease.replica.log(), lease.replica.upto(limits.upto()));
+    if lease.replica.awaits_repair(&log) {
+        return Ok(Attempt::Nothing);
+    }
     let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
         Ok(slice) => slice,
         Err(ReadError::OutOfRange { log_start, .. }) if wanted.start < log_start => {
