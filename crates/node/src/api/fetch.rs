@@ -37,6 +37,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
+/// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
+pub(super) const WITHOUT_RECORDS: usize = 64;
+
 /// First version that uses topic ids instead of names (KIP-516).
 const FIRST_WITH_IDS: i16 = 13;
 
@@ -158,8 +161,6 @@ fn throttled_answer(partitions: &Partitions, fetch: Fetch, throttle_time_ms: i32
 
 /// Approximate size of the response in bytes.
 fn size(answers: &Answers) -> usize {
-    /// Approximate size of the entry for a partition without its records.
-    const WITHOUT_RECORDS: usize = 64;
     let records = answers.iter().filter_map(|(_, answer)| answer.records.as_ref());
     records.map(Records::len).sum::<usize>() + WITHOUT_RECORDS * answers.len()
 }

@@ -3,6 +3,7 @@
 //! The acknowledgements are applied first, which makes room for new records. They are stored while the fetch goes on, and
 //! the response waits for both.
 
+use crate::api::fetch::WITHOUT_RECORDS;
 use crate::handling::leaders::Leaders;
 use crate::handling::share_consumers::{
     MOST_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, leader_hint,
@@ -24,9 +25,6 @@ use std::collections::BTreeMap;
 
 /// The value of `share_acquire_mode` with which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;
-
-/// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
-const WITHOUT_RECORDS: usize = 64;
 
 pub async fn handle(
     cx: &Context,

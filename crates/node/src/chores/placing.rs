@@ -65,14 +65,14 @@ pub async fn run(
 /// controller elects leaders when it unfences a broker, by the log dirs that it knows at that moment. The image must
 /// include this broker's registration.
 pub async fn tell_before_leading(hosting: &Hosting, published: &Published, channel: &dyn ControllerChannel) {
-    let placed = hosting.placements.untold();
+    let placed = hosting.brokers.placements.untold();
     if placed.is_empty() || !is_wanted(&published.image()) {
         return;
     }
     let tell_each = async |placed: &[Placed]| {
         for some in placed.chunks(PLACED_AT_ONCE) {
             tell(hosting, published, channel, some).await;
-            hosting.placements.told(some);
+            hosting.brokers.placements.told(some);
         }
     };
     // Replicas that lack records come first, without a time limit, because they could be elected otherwise.
@@ -101,7 +101,7 @@ async fn tell_all(
     if !is_wanted(&published.image()) {
         return;
     }
-    let placed = hosting.placements.untold();
+    let placed = hosting.brokers.placements.untold();
     for some in placed.chunks(PLACED_AT_ONCE) {
         let stopped = async {
             // An error means that the sender was dropped, so the broker is ending.
@@ -109,7 +109,7 @@ async fn tell_all(
             sleep(LAST_WORD).await;
         };
         tokio::select! {
-            () = tell(hosting, published, channel, some) => hosting.placements.told(some),
+            () = tell(hosting, published, channel, some) => hosting.brokers.placements.told(some),
             () = stopped => return,
         }
     }

@@ -10,7 +10,6 @@ use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::Image;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::Notify;
 
@@ -34,7 +33,7 @@ pub struct Brokers {
     pub damage_found: Notify,
     /// The uptime before which no further batch is checked.
     next_check: AtomicI64,
-    pub(crate) placements: Arc<Placements>,
+    pub(crate) placements: Placements,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
@@ -51,7 +50,7 @@ impl Brokers {
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
             next_check: AtomicI64::new(i64::MIN),
-            placements: Arc::new(Placements::new(own)),
+            placements: Placements::new(own),
             throttles: Throttles::default(),
             topics: Topics::default(),
         }

@@ -9,7 +9,7 @@
 
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
-use crate::replication::placements::{OwnLog, Placements};
+use crate::replication::placements::OwnLog;
 use crate::replication::replicas::{Plan, Replicas};
 use crate::replication::settings::log_settings;
 use ottla_base::clock::SharedClock;
@@ -41,7 +41,6 @@ pub struct Hosting {
     /// Notified when logs must be created in the background, or when the controller must learn the log dirs of
     /// replicas.
     pub planned: Notify,
-    pub placements: Arc<Placements>,
 }
 
 /// Log settings by topic. Topics without configs of their own share one object.
@@ -115,12 +114,10 @@ impl Catalogue for KnownTopics<'_> {
 impl Hosting {
     pub fn new(node_id: NodeId, dirs: Arc<LogDirs>, clock: SharedClock) -> Hosting {
         let brokers = Arc::new(Brokers::new(node_id, clock.clone()));
-        let placements = brokers.placements.clone();
         let maker = Maker {
             brokers: brokers.clone(),
             dirs: dirs.clone(),
             clock,
-            placements: placements.clone(),
         };
         Hosting {
             node_id,
@@ -128,7 +125,6 @@ impl Hosting {
             replicas: Arc::new(Replicas::new(Box::new(move |plan| maker.make(plan)))),
             brokers,
             planned: Notify::new(),
-            placements,
         }
     }
 
@@ -170,8 +166,8 @@ impl Hosting {
                 "{topic}-{index}: records are missing that another replica may have; this one cannot lead before it has copied them"
             );
         }
-        self.placements.lack(report.doubtful.iter().copied());
-        self.placements.note_outdated(&outdated);
+        self.brokers.placements.lack(report.doubtful.iter().copied());
+        self.brokers.placements.note_outdated(&outdated);
         report
     }
 
@@ -271,9 +267,11 @@ impl Hosting {
             .into_iter()
             .filter(|hosted| hosted.log.doubtful_from().is_some());
         let doubtful = doubtful.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
-        let new: Vec<_> = doubtful.filter(|replica| !self.placements.lacks(replica)).collect();
+        let new: Vec<_> = doubtful
+            .filter(|replica| !self.brokers.placements.lacks(replica))
+            .collect();
         self.remember_losses(&new);
-        self.placements.lack(new);
+        self.brokers.placements.lack(new);
     }
 
     /// Adds replicas to the list of losses on the disk (`.ottla_lost`).
@@ -285,7 +283,7 @@ impl Hosting {
 
     /// Checks for each replica that lacks records whether it may be elected again.
     pub fn follow_losses(&self, image: &Image) {
-        for (topic_id, index) in self.placements.lacking() {
+        for (topic_id, index) in self.brokers.placements.lacking() {
             if let Some(topic) = image.topic_by_id(topic_id)
                 && let Some(known) = topic.partition(index)
             {
@@ -297,7 +295,7 @@ impl Hosting {
     /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile.
     fn follow_loss(&self, image: &Image, topic: &Topic, known: &metadata::Partition) {
         let replica = (topic.id, known.index);
-        if !self.placements.lacks(&replica) {
+        if !self.brokers.placements.lacks(&replica) {
             return;
         }
         let is_active = |broker| image.broker(broker).map(|broker| broker.is_active());
@@ -315,7 +313,11 @@ impl Hosting {
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
         });
-        if self.placements.follow(topic.id, known, image.offset, own, is_active) {
+        if self
+            .brokers
+            .placements
+            .follow(topic.id, known, image.offset, own, is_active)
+        {
             self.settle_losses(&[replica]);
         }
     }
@@ -333,7 +335,12 @@ impl Hosting {
             let known = image.partition(topic_id, index);
             known.is_some_and(|partition| partition.replicas.contains(&self.node_id))
         };
-        self.settle_losses(&self.placements.forget(|(topic_id, index)| is_here(*topic_id, *index)));
+        self.settle_losses(
+            &self
+                .brokers
+                .placements
+                .forget(|(topic_id, index)| is_here(*topic_id, *index)),
+        );
         for hosted in self.dirs.all() {
             let log = &hosted.log;
             if is_here(log.topic_id(), log.partition()) {
@@ -377,7 +384,7 @@ impl Hosting {
         if !changes.brokers.is_empty() {
             self.follow_losses(image);
         }
-        if to_make || !self.placements.is_all_told() {
+        if to_make || !self.brokers.placements.is_all_told() {
             // Notified last, because the task that creates logs would block the planning of others.
             self.planned.notify_one();
         }
@@ -448,7 +455,7 @@ impl Hosting {
         if let Some(partition) = self.replicas.remove(topic.id, index) {
             partition.leave();
         }
-        self.settle_losses(&self.placements.forget(|replica| *replica != (topic.id, index)));
+        self.settle_losses(&self.brokers.placements.forget(|replica| *replica != (topic.id, index)));
         if let Err(rejection) = self.dirs.delete(&topic.name, index, now) {
             error!("{}-{index} was not deleted: {}", topic.name, rejection.message);
         }
@@ -497,7 +504,7 @@ impl Hosting {
 
     /// Notes the log dir of a replica, and wakes the task that tells the controller (`chores/placing.rs`).
     fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
-        self.placements.place(replica, directory);
+        self.brokers.placements.place(replica, directory);
         self.planned.notify_one();
     }
 
@@ -601,7 +608,6 @@ struct Maker {
     brokers: Arc<Brokers>,
     dirs: Arc<LogDirs>,
     clock: SharedClock,
-    placements: Arc<Placements>,
 }
 
 impl Maker {
@@ -623,7 +629,9 @@ impl Maker {
                     || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
                 if (seems_online || self.dirs.is_broken(name.0, name.1)) && plan.choice != Choice::Dir(directory::LOST)
                 {
-                    self.placements.place((plan.topic_id, plan.index), directory::LOST);
+                    self.brokers
+                        .placements
+                        .place((plan.topic_id, plan.index), directory::LOST);
                 }
                 return None;
             }
@@ -632,7 +640,7 @@ impl Maker {
         partition.follow_metadata(&plan.known);
         let directory = self.dirs.hosted(name.0, name.1).and_then(|hosted| hosted.dir.id());
         if let Some(directory) = directory.filter(|directory| plan.choice != Choice::Dir(*directory)) {
-            self.placements.place((plan.topic_id, plan.index), directory);
+            self.brokers.placements.place((plan.topic_id, plan.index), directory);
         }
         Some(Arc::new(partition))
     }

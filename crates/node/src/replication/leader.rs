@@ -75,9 +75,14 @@ pub struct FollowerFetch {
 impl FollowerFetch {
     /// Whether the sender's broker still has the epoch of this fetch, and may be in sync.
     pub(crate) fn may_join(&self, active: &ActiveBrokers) -> bool {
-        let is_it = |epoch: &i64| self.broker_epoch == ANY_EPOCH || self.broker_epoch == *epoch;
-        active.get(&self.id).is_some_and(is_it)
+        is_active(self.id, self.broker_epoch, active)
     }
+}
+
+/// Whether a broker may be in sync, and still has this broker epoch.
+fn is_active(id: NodeId, broker_epoch: i64, active: &ActiveBrokers) -> bool {
+    let is_it = |epoch: &i64| broker_epoch == ANY_EPOCH || broker_epoch == *epoch || !holds(Rule::CheckBrokerEpochs);
+    active.get(&id).is_some_and(is_it)
 }
 
 /// A new ISR that the leader proposes to the controller.
@@ -465,9 +470,7 @@ impl Follower {
 
     /// Whether the follower's broker still has the epoch of its last fetch, and may be in sync.
     fn may_join(&self, active: &ActiveBrokers) -> bool {
-        let is_it = |epoch: &i64| self.broker_epoch == ANY_EPOCH || self.broker_epoch == *epoch;
-        let epoch = active.get(&self.id);
-        self.log.is_some() && epoch.is_some_and(|epoch| is_it(epoch) || !holds(Rule::CheckBrokerEpochs))
+        self.log.is_some() && is_active(self.id, self.broker_epoch, active)
     }
 }
 

@@ -118,10 +118,12 @@ impl Table {
         let key = (sender.principal.clone(), sender.instance);
         let before = self.clients.remove(&key);
         self.bytes -= before.as_ref().map_or(0, |before| before.bytes);
-        if self.bytes > MOST_BYTES - MOST_BYTES_OF_CLIENT {
+        if self.is_full() {
             self.forget(|client| client.stays_until < now || client.connection.strong_count() == 0);
         }
-        self.make_room_for(&sender.principal);
+        if self.is_full() {
+            self.make_room_for(&sender.principal);
+        }
         let labels = sender.labels().into_iter().map(|(label, text)| (label.into(), text));
         let mut client = Client {
             labels: labels.collect(),
@@ -166,11 +168,12 @@ impl Table {
         families
     }
 
-    /// If the table is full, drops a client of the user that takes the most room, unless that is the one who asks.
+    fn is_full(&self) -> bool {
+        self.bytes > MOST_BYTES - MOST_BYTES_OF_CLIENT
+    }
+
+    /// Drops a client of the user that takes the most room, unless that is the one who asks.
     fn make_room_for(&mut self, principal: &str) {
-        if self.bytes <= MOST_BYTES - MOST_BYTES_OF_CLIENT {
-            return;
-        }
         let mut by_user = BTreeMap::from([(principal, 0)]);
         for ((user, _), client) in &self.clients {
             *by_user.entry(user).or_default() += client.bytes;

@@ -50,9 +50,9 @@ impl Broker {
             return Vec::new();
         }
         self.hosting.replicas.make_planned(|| true);
-        let placed = self.hosting.placements.untold();
-        self.hosting.placements.told(&placed);
-        assert!(self.hosting.placements.is_all_told());
+        let placed = self.hosting.brokers.placements.untold();
+        self.hosting.brokers.placements.told(&placed);
+        assert!(self.hosting.brokers.placements.is_all_told());
         placed.iter().map(|replica| replica.directory).collect()
     }
 
