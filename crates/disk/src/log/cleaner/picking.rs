@@ -23,6 +23,8 @@ impl Drop for Dirty {
 
 /// Delay before a log is compacted again after an I/O error, for example a full disk or too many open files.
 const RETRY_MS: i64 = 60_000;
+/// The topic that tells how transactions have ended.
+const OUTCOMES: &str = "__transaction_state";
 
 impl Dirty {
     pub fn name(&self) -> &Arc<str> {
@@ -49,12 +51,11 @@ impl LogDirs {
         let logs = self.all();
         // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
         // another power failure would then leave the transactions open for good.
-        if logs.iter().any(|hosted| hosted.log.holds_transactions()) {
-            return None;
-        }
+        let are_outcomes_needed = logs.iter().any(|hosted| hosted.log.holds_transactions());
+        let must_wait = |log: &Log| log.holds_transactions() || (are_outcomes_needed && &**log.topic() == OUTCOMES);
         let mut dirtiest: Option<(f64, Dirty)> = None;
-        for hosted in logs {
-            let Some((ratio, dirty)) = grab(&hosted, now) else {
+        for hosted in logs.iter().filter(|hosted| !must_wait(&hosted.log)) {
+            let Some((ratio, dirty)) = grab(hosted, now) else {
                 continue;
             };
             if dirtiest.as_ref().is_none_or(|(most, _)| ratio > *most) {

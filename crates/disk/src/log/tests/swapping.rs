@@ -130,18 +130,22 @@ fn tables() -> Broker {
     let broker = Broker::start();
     let settings = [table(0.1), table(0.1), Arc::default()];
     for (partition, settings) in settings.into_iter().enumerate() {
-        let name = ("t", partition as PartitionId);
-        let made = broker
-            .dirs
-            .get_or_create(name, TOPIC_ID, Choice::FewestLogs, settings, NOW);
-        let log = made.unwrap();
-        for _ in 0..20 {
-            log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
-        }
-        log.roll(NOW).unwrap();
-        log.advance_high_watermark(20);
+        fill(&broker, ("t", partition as PartitionId), settings);
     }
     broker
+}
+
+/// Creates a log with one closed segment of committed records.
+fn fill(broker: &Broker, name: (&str, PartitionId), settings: Arc<LogSettings>) {
+    let made = broker
+        .dirs
+        .get_or_create(name, TOPIC_ID, Choice::FewestLogs, settings, NOW);
+    let log = made.unwrap();
+    for _ in 0..20 {
+        log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+    }
+    log.roll(NOW).unwrap();
+    log.advance_high_watermark(20);
 }
 
 /// Offset of a partition in the cleaner checkpoint of a log dir.
@@ -182,11 +186,12 @@ fn the_dirtiest_log_is_compacted_first_and_never_twice_at_the_same_time() {
 }
 
 #[test]
-fn nothing_is_compacted_while_lost_markers_may_still_have_to_be_written() {
+fn the_outcomes_of_transactions_are_not_compacted_while_lost_markers_may_still_have_to_be_written() {
     let broker = tables();
+    fill(&broker, ("__transaction_state", 0), table(0.1));
     let unchecked = broker.dirs.get("t", 0).unwrap();
     unchecked.hold_transactions(true);
-    assert!(clean_all(&broker).is_empty());
+    assert_eq!(clean_all(&broker), ["t-1"]);
     unchecked.hold_transactions(false);
     assert_eq!(clean_all(&broker).len(), 2);
 }
