@@ -5,9 +5,11 @@ use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
 use crate::topics::SHARE_STATES;
-use ottla_base::record::batch::batches;
+use ottla_base::record::batch::{Batch, batches};
+use ottla_base::record::control::EndMarker;
 use ottla_base::system::simulated::disk;
 use ottla_base::system::simulated::hosts::HostId;
+use ottla_base::types::part;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -32,7 +34,9 @@ fn content_of(folder: &Path) -> Result<Content, String> {
     let start = log_start(folder);
     let is_deleted = |next: &PathBuf| base_offset(next) <= start;
     let first = logs.iter().skip(1).take_while(|next| is_deleted(next)).count();
+    let mut transactions = Transactions::default();
     for log in logs.into_iter().skip(first) {
+        transactions.list(&std::fs::read(log.with_extension("txnindex")).unwrap_or_default());
         let name = log.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         // The name of an empty segment also tells the log end offset.
         content.end = content.end.max(name.parse().unwrap_or(0));
@@ -42,6 +46,7 @@ fn content_of(folder: &Path) -> Result<Content, String> {
             if !batch.is_intact() {
                 return Err(format!("segment {name} has a damaged batch at byte {whole}"));
             }
+            transactions.check(&batch, start)?;
             whole += batch.size();
             content.end = batch.header.next_offset();
             let marks = (
@@ -63,8 +68,52 @@ fn content_of(folder: &Path) -> Result<Content, String> {
                 bytes.len()
             ));
         }
+        if let Some(((_, marker), _)) = transactions.listed.pop_first() {
+            return Err(format!(
+                "segment {name} lists an abort marker at {marker} that it does not have"
+            ));
+        }
     }
     Ok(content)
+}
+
+/// Compares the transaction indexes of a replica with its batches. A consumer would notice a wrong entry only if that
+/// replica leads, and only in some orders of transactions.
+#[derive(Default)]
+struct Transactions {
+    /// First offsets of the entries whose marker was not seen yet, by producer id and offset of the marker.
+    listed: BTreeMap<(i64, i64), i64>,
+    /// The first offset of each producer's open transaction.
+    open: BTreeMap<i64, i64>,
+}
+
+impl Transactions {
+    fn list(&mut self, index: &[u8]) {
+        for entry in index.as_chunks::<34>().0 {
+            let number = |at| i64::from_be_bytes(part(entry, at));
+            self.listed.insert((number(2), number(18)), number(10));
+        }
+    }
+
+    fn check(&mut self, batch: &Batch<'_>, log_start: i64) -> Result<(), String> {
+        let (producer, offset) = (batch.header.producer_id, batch.header.base_offset);
+        if !batch.header.is_control() {
+            if batch.header.is_transactional() && batch.header.count > 0 && offset >= log_start {
+                self.open.entry(producer).or_insert(offset);
+            }
+            return Ok(());
+        }
+        let first = self.open.remove(&producer);
+        if EndMarker::read(batch).is_none_or(|marker| marker.commit) {
+            return Ok(());
+        }
+        match (first, self.listed.remove(&(producer, offset))) {
+            (Some(first), listed) if listed.is_none_or(|listed| listed > first) => Err(format!(
+                "the aborted transaction {first}..{offset} is listed from {listed:?}"
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 fn base_offset(log: &Path) -> i64 {

@@ -36,13 +36,14 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 14] = [
+const RULES_OF_STORIES: [(&str, &str); 15] = [
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),
     ("CompareLogEnds", "all-lost-power"),
     ("LeaveDamagedLogs", "flushed-page-lost"),
     ("DropUnconfirmed", "diverged-and-trimmed"),
     ("HideLostStart", "last-leader-lacks-start"),
+    ("FlushCutIndexes", "emptied-index-returns"),
     ("HoldUntilChecked", "marker-lost-everywhere"),
     ("RememberCommitted", "shortened-metadata-log"),
     ("DiscardUnsent", "late-forwarded-request"),

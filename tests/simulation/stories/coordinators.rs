@@ -3,7 +3,7 @@
 use crate::cluster::CONTROLLER;
 use crate::committers::Committer;
 use crate::configs::{TOPIC, set_config};
-use crate::damage::{Damage, take_copy};
+use crate::damage::{Damage, lose_unflushed_changes, take_copy};
 use crate::readers::read_all;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
@@ -38,6 +38,9 @@ pub const ALL: &[Story] = &[
     story("early-coordinator", CLUSTER, |stage| Box::pin(early_coordinator(stage))),
     story("marker-compacted-away", CLUSTER, |stage| {
         Box::pin(marker_compacted_away(stage))
+    }),
+    story("emptied-index-returns", CLUSTER, |stage| {
+        Box::pin(emptied_index_returns(stage))
     }),
     story("lost-marker", ALONE, |stage| Box::pin(lost_marker(stage))),
     story("lost-transaction", ALONE, |stage| Box::pin(lost_transaction(stage))),
@@ -324,5 +327,38 @@ async fn marker_lost_everywhere(stage: &Stage, late: &str) {
     let result = timeout(3 * PATIENCE, whole).await;
     if result != Ok((true, vec!["committed".into()])) {
         stage.history.wrong(format_args!("{partition} shows {result:?}"));
+    }
+}
+
+/// A replica copies a compacted log again, in which an aborted transaction is gone by now. Its transaction index is emptied
+/// for that, and must still be empty after a power failure.
+async fn emptied_index_returns(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    let (name, history) = ("producer".into(), stage.history.clone());
+    let producer = Transactional { name, history };
+    stage.let_lead(1).await;
+    if !producer.abort_then_commit(partition, async {}, async {}).await {
+        return stage.history.wrong("the transaction was not committed");
+    }
+    stage.write(partition, 1).await;
+    stage.cluster.stop(3).await;
+    // Twice as long as `delete.retention.ms`.
+    for _ in 0..20 {
+        stage.write(partition, 5).await;
+        sleep(Duration::from_secs(2)).await;
+    }
+    let folder = stage.cluster.folder(3).join(partition.to_string());
+    std::fs::write(folder.join(".ottla_doubtful"), "0").expect("the folder of a node that does not run");
+    // Compaction would replace the index.
+    set_config(TOPIC, PARTS.name, "min.compaction.lag.ms", "600000").await;
+    stage.cluster.start(3);
+    stage.let_lead(1).await;
+    stage.cluster.stop(3).await;
+    lose_unflushed_changes(&folder).expect("the folder of a node that does not run");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+    if !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
+        stage.history.wrong("the committed record is hidden");
     }
 }

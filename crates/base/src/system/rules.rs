@@ -27,6 +27,8 @@ pub enum Rule {
     CopyDoubtful,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
+    /// Neither do the entries of a transaction index that was emptied.
+    FlushCutIndexes,
     /// A restarted broker leads no partition before the metadata includes its new registration.
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.

@@ -156,8 +156,10 @@ impl Log {
         let is_cut = position < last.size();
         last.truncate(position, end)?;
         if is_cut && holds(Rule::FlushCuts) {
-            // Otherwise the old records could reappear after a power failure, in place of the new ones.
+            // Otherwise the old records and aborted transactions could reappear after a power failure, in place of the
+            // new ones.
             last.flush()?;
+            last.txn_index.file.flush()?;
         }
         self.forget_epochs_from(end)?;
         self.narrow_to(self.log_start().min(end), end)?;

@@ -13,6 +13,7 @@ use ottla_base::locks::atomic::{AtomicBool, AtomicU32, Ordering};
 use ottla_base::system;
 use ottla_base::system::crash_point;
 use ottla_base::system::crash_point::half;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -29,12 +30,15 @@ pub struct EntryFile<const N: usize> {
     count: AtomicU32,
     /// Whether the file has its full, sparse size.
     blown_up: AtomicBool,
-    /// Number of entries at the last flush; `UNKNOWN` if entries may have been replaced since.
+    /// Number of entries at the last flush, or `UNKNOWN` or `REPLACED`.
     flushed: AtomicU32,
     aside: Aside,
 }
 
+/// This process has not flushed the file yet.
 const UNKNOWN: u32 = u32::MAX;
+/// Entries were removed or replaced since the last flush, so the disk may still have the old ones.
+const REPLACED: u32 = u32::MAX - 1;
 
 /// How many entries `walk` reads at first. Each further block is larger, but most callers need no more than the first.
 const FIRST_BLOCK: u32 = 32;
@@ -193,7 +197,7 @@ impl<const N: usize> EntryFile<N> {
 
     /// Replaces all entries of the file.
     pub fn rewrite(&self, entries: &[[u8; N]]) -> io::Result<()> {
-        self.flushed.store(UNKNOWN, Ordering::Release);
+        self.flushed.store(REPLACED, Ordering::Release);
         let file = self.file.get_or_create(|| self.path())?;
         crash_point::reached_before_writing(|| file.write_all_at(half(entries.as_flattened()), 0))?;
         file.write_all_at(entries.as_flattened(), 0)?;
@@ -223,7 +227,7 @@ impl<const N: usize> EntryFile<N> {
     }
 
     fn cut(&self) -> io::Result<()> {
-        self.flushed.store(UNKNOWN, Ordering::Release);
+        self.flushed.store(REPLACED, Ordering::Release);
         let file = self.file.get_or_create(|| self.path())?;
         crash_point::reached();
         file.set_len(u64::from(self.count()) * N as u64)?;
@@ -236,10 +240,10 @@ impl<const N: usize> EntryFile<N> {
         self.file.get_or_create(|| self.path()).map(|_| ())
     }
 
-    /// Flushes the file, unless it has no entries or has not changed since the last flush.
+    /// Flushes the file, unless it never had entries or has not changed since the last flush.
     pub fn flush(&self) -> io::Result<()> {
-        let count = self.count();
-        if count == 0 || self.flushed.load(Ordering::Acquire) == count {
+        let (count, flushed) = (self.count(), self.flushed.load(Ordering::Acquire));
+        if flushed == count || (count == 0 && (flushed == UNKNOWN || !holds(Rule::FlushCutIndexes))) {
             return Ok(());
         }
         crash_point::reached();
@@ -262,6 +266,7 @@ impl<const N: usize> EntryFile<N> {
     /// Removes a file that has no entries left.
     pub fn clear(&self) -> io::Result<()> {
         self.count.store(0, Ordering::Release);
+        self.flushed.store(UNKNOWN, Ordering::Release);
         self.blown_up.store(false, Ordering::Relaxed);
         self.remove()
     }
