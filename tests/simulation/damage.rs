@@ -273,6 +273,13 @@ pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
     flushed.try_for_each(|(name, content)| fs::write(folder.join(name), content))
 }
 
+/// The `.log` file of the segment with this number, counted from 0.
+pub fn nth_segment(folder: &Path, number: usize) -> io::Result<PathBuf> {
+    let is_log = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
+    let found = sorted(folder)?.into_iter().filter(is_log).nth(number);
+    found.ok_or(io::ErrorKind::NotFound.into())
+}
+
 fn lose_page(file: &Path) -> io::Result<()> {
     if fs::metadata(file)?.len() > 2 * PAGE {
         fs::OpenOptions::new()
@@ -284,7 +291,7 @@ fn lose_page(file: &Path) -> io::Result<()> {
     }
 }
 
-fn flip_bit(file: &Path) -> io::Result<()> {
+pub fn flip_bit(file: &Path) -> io::Result<()> {
     let mut bytes = fs::read(file)?;
     if let Some(byte) = bytes.get_mut(HEADER_SIZE) {
         *byte ^= 2;

@@ -36,13 +36,18 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 15] = [
+const RULES_OF_STORIES: [(&str, &str); 20] = [
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),
     ("CompareLogEnds", "all-lost-power"),
     ("LeaveDamagedLogs", "flushed-page-lost"),
     ("DropUnconfirmed", "diverged-and-trimmed"),
-    ("HideLostStart", "last-leader-lacks-start"),
+    ("CompareLogEnds", "old-copy-with-uncommitted-end"),
+    ("KeepSpares", "all-damaged-elsewhere"),
+    ("KeepSpares", "all-lack-a-segment"),
+    ("TellDoubt", "last-leader-lacks-start"),
+    ("TellDoubt", "hole-in-compacted-log"),
+    ("AwaitRepair", "hole-is-not-skipped"),
     ("FlushCutIndexes", "emptied-index-returns"),
     ("HoldUntilChecked", "marker-lost-everywhere"),
     ("RememberCommitted", "shortened-metadata-log"),

@@ -3,6 +3,7 @@
 
 mod controllers;
 mod coordinators;
+mod holes;
 mod partitions;
 
 use crate::admins::Admin;
@@ -65,7 +66,7 @@ const fn story(name: &'static str, layout: Layout, tell: Script) -> Story {
 }
 
 pub fn all() -> impl Iterator<Item = &'static Story> {
-    [partitions::ALL, coordinators::ALL, controllers::ALL]
+    [partitions::ALL, holes::ALL, coordinators::ALL, controllers::ALL]
         .into_iter()
         .flatten()
 }

@@ -40,6 +40,9 @@ pub const ALL: &[Story] = &[
     story("old-copy-in-place", CLUSTER, |stage| {
         Box::pin(old_copy(stage, Damage::OldFolderInPlace))
     }),
+    story("old-copy-with-uncommitted-end", CLUSTER, |stage| {
+        Box::pin(old_copy_with_uncommitted_end(stage))
+    }),
     story("last-leader-lacks-start", CLUSTER, |stage| {
         Box::pin(last_leader_lacks_start(stage))
     }),
@@ -245,6 +248,33 @@ async fn old_copy(stage: &Stage, damage: Damage) {
     stage.cluster.start(1);
     stage.cluster.start(2);
     stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// The last leader is restored from a copy that ends with records which only it had. The others have fewer, but committed
+/// ones in their place.
+async fn old_copy_with_uncommitted_end(stage: &Stage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    set_config(TOPIC, topics::LONG.name, "min.insync.replicas", "1").await;
+    stage.let_lead(3).await;
+    stage.write(partition, 3).await;
+    net::cut(1, 3);
+    net::cut(2, 3);
+    sleep(Duration::from_secs(1)).await;
+    stage.writer(partition).write_hastily(&[10; 3]).await;
+    stage.cluster.kill(3).await;
+    net::mend_all();
+    take_copy(3).await.expect("a copy");
+    stage.write(partition, 3).await;
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::OldPartitions, 3, topics::LONG.name);
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.let_lead(3).await;
     stage.judge(partition).await;
 }
 

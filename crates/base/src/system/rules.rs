@@ -29,6 +29,8 @@ pub enum Rule {
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.
     FlushCutIndexes,
+    /// A replica that copies its log again keeps its old segments, in case the leader's are damaged, too.
+    KeepSpares,
     /// A restarted broker leads no partition before the metadata includes its new registration.
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.
@@ -37,8 +39,10 @@ pub enum Rule {
     CheckEmptyLogs,
     /// A follower drops uncommitted records that cannot be compared with the leader's, because that has deleted its own.
     DropUnconfirmed,
-    /// A leader that has lost the beginning of its log does not make its followers delete theirs.
-    HideLostStart,
+    /// A leader that has lost records does not make its followers delete theirs.
+    TellDoubt,
+    /// Clients of a new leader with a hole in its log wait for a complete replica, instead of skipping the hole.
+    AwaitRepair,
     /// A new leader that may have lost records lets a follower lead that has more.
     CompareLogEnds,
     /// A leader that finds damage in its log while it serves a fetch lets a follower in the ISR lead.

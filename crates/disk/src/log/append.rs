@@ -223,6 +223,7 @@ impl Log {
             }
             last = Some(batch.header.last_offset());
         }
+        self.release_spares(&mut writer, now);
         Ok(last)
     }
 

@@ -9,6 +9,7 @@
 //! - `retention` and `cleaner` remove old records.
 //! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
 //! - `last_stop`, `extents`, `segment_list` and `losses` find out whether records were lost while the broker was down.
+//! - `doubt` and `spares` are for a log that has lost records and copies them again.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loading`, `keeping` and `moving` add to that.
 
@@ -16,6 +17,7 @@ mod append;
 mod cleaner;
 pub(crate) mod dir;
 pub(crate) mod dirs;
+mod doubt;
 mod durable;
 pub(crate) mod epochs;
 mod extents;
@@ -35,6 +37,7 @@ pub(crate) mod replica;
 mod retention;
 mod segment_list;
 pub(crate) mod settings;
+mod spares;
 mod table;
 mod tail;
 #[cfg(test)]

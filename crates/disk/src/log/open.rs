@@ -7,13 +7,16 @@
 //! not have these records. But a replica must not claim more than it can prove. If records are missing or damaged, the
 //! log is marked as doubtful from there on, and is copied again once another replica leads (`Log::copy_again`).
 
+mod txn_indexes;
+
+use crate::log::doubt::note_doubt;
 use crate::log::epochs::Epochs;
 use crate::log::extents::Extent;
 use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_doubt, note_start, segment_of};
+use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_start, segment_of};
 use crate::log::settings::LogSettings;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
@@ -21,7 +24,7 @@ use crate::storage::folder::Folder;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
-use crate::storage::{epoch_checkpoint, folder, partition_metadata, producer_snapshot};
+use crate::storage::{epoch_checkpoint, folder, partition_metadata};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
@@ -89,7 +92,8 @@ impl Log {
     /// Opens the folder of a replica. An error takes only this replica offline.
     pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &OpenHow) -> io::Result<(Log, OpenReport)> {
         let folder = Arc::new(Folder::new(place.folder.clone()));
-        let inventory = Inventory::take(&folder)?;
+        let mut inventory = Inventory::take(&folder)?;
+        let spares = std::mem::take(&mut inventory.spares);
         let mut opening = Opening {
             place: &place,
             folder: &folder,
@@ -115,6 +119,7 @@ impl Log {
         let beginning = opening.begin(inventory)?;
         let report = opening.report;
         let log = Log::begin(place, folder, beginning);
+        log.writer().spares.files = spares;
         log.has_lost_records
             .store(has_shrunk || report.lost_from.is_some(), Ordering::Release);
         log.is_end_unproven.store(how.lost_power(), Ordering::Relaxed);
@@ -649,71 +654,6 @@ impl Opening<'_> {
         }
     }
 
-    /// Finds closed segments that should have a transaction index but have none.
-    fn check_lists(
-        &mut self,
-        segments: &[Arc<Segment>],
-        trusted: usize,
-        inventory: &Inventory,
-        (snapshots, producers): (&BTreeMap<Offset, PathBuf>, &Producers),
-    ) -> io::Result<()> {
-        if let Some(had) = self.how.extent_at_stop {
-            if inventory.listed_aborted() < had.aborted {
-                let all = segments.iter().take(trusted).map(|segment| segment.base_offset);
-                self.untrusted_lists.extend(all);
-            }
-            return Ok(());
-        }
-        let has_transactions = producers.saw_transactions();
-        for (index, segment) in segments.iter().enumerate().take(trusted) {
-            let files = inventory.segments.get(&segment.base_offset);
-            if files.is_none_or(|files| files.txn_index.is_some() || files.log == Some(0)) {
-                continue;
-            }
-            let had_transactions = match segments.get(index + 1) {
-                // Compaction does not write empty transaction indexes.
-                Some(_) if self.settings.batches.compacted && self.how.clean => false,
-                Some(next) => saw_transactions(snapshots.get(&next.base_offset))?.unwrap_or(has_transactions),
-                None => has_transactions,
-            };
-            if had_transactions && self.how.is_own {
-                self.untrusted_lists.push(segment.base_offset);
-            } else if had_transactions {
-                segment.txn_index.file.create()?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Rebuilds the transaction indexes that cannot be trusted. Without them, read_committed consumers would see
-    /// aborted records.
-    fn mend_txn_indexes(&mut self, segments: &[Arc<Segment>], snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<()> {
-        let untrusted = std::mem::take(&mut self.untrusted_lists);
-        for segment in segments
-            .iter()
-            .filter(|segment| untrusted.contains(&segment.base_offset))
-        {
-            self.warn(format!(
-                "the list of aborted transactions of segment {} is made anew",
-                segment.base_offset
-            ));
-            // Any snapshot will do: a transaction whose marker is gone adds nothing to the list.
-            let (producers, _) = self.load_since(0, segments, segment.base_offset, snapshots)?;
-            let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
-            replay.walk(segment, 0, Offset::MAX)?;
-            segment.txn_index.rewrite(&replay.aborted)?;
-            segment.txn_index.file.create()?;
-            // These segments lie below the recovery point, so no later flush would cover the index.
-            segment.txn_index.file.flush()?;
-        }
-        // Otherwise the next power failure could take the new files, and no list would look the same as an empty one.
-        if untrusted.is_empty() {
-            Ok(())
-        } else {
-            sync_folder(&self.place.folder)
-        }
-    }
-
     /// The producer state at `until`, and the offset of the snapshot that it was built from.
     fn load(
         &mut self,
@@ -835,12 +775,4 @@ fn first_offset(segments: &[Arc<Segment>]) -> io::Result<Option<Offset>> {
         Err(SegmentError::Io(error)) => Err(error),
         Ok(()) | Err(SegmentError::Broken { .. }) => Ok(found),
     }
-}
-
-/// Whether the producer snapshot mentions any transaction; `None` if there is no readable snapshot.
-fn saw_transactions(snapshot: Option<&PathBuf>) -> io::Result<Option<bool>> {
-    let Some(path) = snapshot else { return Ok(None) };
-    let bytes = read_small(path, producer_snapshot::MAX_BYTES)?;
-    let entries = bytes.and_then(|bytes| producer_snapshot::decode(&bytes));
-    Ok(entries.map(|entries| entries.iter().any(|entry| entry.coordinator_epoch >= 0)))
 }

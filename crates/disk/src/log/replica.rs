@@ -10,6 +10,7 @@ use crate::log::extents::{Extent, OwnExtent};
 use crate::log::last_stop;
 use crate::log::producers::{Producer, Producers};
 use crate::log::settings::LogSettings;
+use crate::log::spares::Spares;
 use crate::log::tail::Tail;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::file_pool::FilePool;
@@ -17,7 +18,6 @@ use crate::storage::folder::Folder;
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{epoch_checkpoint, folder, limits, partition_metadata, replace};
-use ottla_base::blocking::may_take_long;
 use ottla_base::clock::ClockStep;
 use ottla_base::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_base::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -29,7 +29,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::Notify;
-use tracing::warn;
 
 /// The value of `held_below` while no transaction is held.
 const NOTHING_HELD: Offset = -1;
@@ -120,7 +119,7 @@ pub struct Log {
     first_unstable: AtomicI64,
     /// The first offset from which records may be missing or damaged. They are copied again from another replica.
     /// `i64::MAX` if the log is complete.
-    doubtful: AtomicI64,
+    pub(super) doubtful: AtomicI64,
     /// Transactions that began below this offset are held: see `hold_transactions`.
     held_below: AtomicI64,
     may_lack_markers: AtomicBool,
@@ -159,6 +158,7 @@ pub(crate) struct Writer {
     /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
+    pub spares: Spares,
 }
 
 /// Initial state of a `Log`, assembled by `create` and `open`.
@@ -260,6 +260,7 @@ impl Log {
             set_aside: Vec::new(),
             folder_changed: true,
             flushing_to: from.recovery_point,
+            spares: Spares::default(),
         };
         let dir = place.kept.as_ref().and_then(|kept| kept.dir.upgrade());
         let extent = dir.and_then(|dir| dir.extents.claim(place.topic_id, place.partition));
@@ -435,85 +436,11 @@ impl Log {
         self.cut_at.fetch_min(from, Ordering::AcqRel);
     }
 
-    /// The first offset from which records may be missing or damaged. The replica must not claim to have anything from
-    /// there on.
-    pub fn doubtful_from(&self) -> Option<Offset> {
-        Some(self.doubtful.load(Ordering::Acquire)).filter(|from| *from != i64::MAX)
-    }
-
-    /// Whether missing or damaged records were found, at the start or since. Unlike `doubtful_from`, this also holds for
-    /// a partition with one replica.
-    pub fn has_lost_records(&self) -> bool {
-        self.has_lost_records.load(Ordering::Acquire)
-    }
-
-    /// Whether a power failure may have taken the end of the log without a trace.
-    pub fn is_end_unproven(&self) -> bool {
-        self.is_end_unproven.load(Ordering::Relaxed)
-    }
-
     /// Base offset of the segment that holds this offset, but at least the log start offset.
     pub fn segment_start(&self, offset: Offset) -> Offset {
         let segments = self.segments();
         let segment = segments.get(segment_of(&segments, offset));
         segment.map_or(0, |segment| segment.base_offset).max(self.log_start())
-    }
-
-    /// Marks the log as doubtful from an offset on, while it is open.
-    pub fn doubt(&self, from: Offset) -> io::Result<()> {
-        note_doubt(&self.folder, from)?;
-        self.doubtful.store(from, Ordering::Release);
-        Ok(())
-    }
-
-    /// Truncates the doubtful part of the log, so that it is fetched again. Call this only when another replica leads
-    /// and has answered.
-    pub fn copy_again(&self, now: Timestamp) -> Result<(), Rejection> {
-        self.is_end_unproven.store(false, Ordering::Relaxed);
-        let Some(from) = self.doubtful_from() else {
-            return Ok(());
-        };
-        warn!(
-            "{}: records are missing or damaged here from offset {from} on; they are cut off",
-            self.name
-        );
-        may_take_long(|| self.truncate_to(from, now))?;
-        self.guarded(self.trust_all())
-    }
-
-    /// Call this when the replica becomes leader. If no records are left after the doubtful offset, the log simply
-    /// continues from there, as in Kafka, and is no longer doubtful. If there are some, the log stays doubtful:
-    /// followers cannot read past the gap, and this replica would later truncate everything written since.
-    pub fn lead(&self, now: Timestamp) {
-        self.is_end_unproven.store(false, Ordering::Relaxed);
-        if self.lost_end().is_some()
-            && let Err(rejection) = self.copy_again(now)
-        {
-            warn!("{}: {}", self.name, rejection.message);
-        }
-    }
-
-    /// The end offset that the log would have after `lead`.
-    pub fn end_as_leader(&self) -> Offset {
-        self.lost_end().unwrap_or_else(|| self.end_offset())
-    }
-
-    /// The doubtful offset, if no records are left after it.
-    fn lost_end(&self) -> Option<Offset> {
-        let from = self.doubtful_from()?;
-        let segments = self.segments();
-        let mut rest = segments.iter().skip(segment_of(&segments, from));
-        let is_empty = rest.all(|segment| matches!(segment.locate(from, segment.size()), Ok(None)));
-        is_empty.then_some(from)
-    }
-
-    /// Marks the log as complete again, because the doubtful records were truncated.
-    pub(crate) fn trust_all(&self) -> io::Result<()> {
-        if self.doubtful_from().is_some() {
-            replace::remove_if_there(&self.folder.named(folder::DOUBTFUL))?;
-            self.doubtful.store(i64::MAX, Ordering::Release);
-        }
-        Ok(())
     }
 
     /// Lowest offset from which records were truncated since the last call; `i64::MAX` if there was no truncation.
@@ -824,12 +751,6 @@ impl Log {
     pub(crate) fn epochs_mut(&self) -> RwLockWriteGuard<'_, Epochs> {
         self.epochs.write()
     }
-}
-
-/// Stores the doubtful offset in the folder and flushes it. The next start may not detect the loss by itself, and the
-/// records may not be copied by then.
-pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
-    replace::replace(&folder.named(folder::DOUBTFUL), from.to_string().as_bytes(), true)
 }
 
 /// Stores the log start offset in the folder, without flushing it.

@@ -15,6 +15,8 @@ pub(crate) const SNAPSHOT: &str = ".snapshot";
 pub(crate) const DELETED: &str = ".deleted";
 pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
+/// Not a file of Kafka: an old segment that is kept while the log is copied again.
+pub(crate) const SPARE: &str = ".spare";
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub const METADATA: &str = "partition.metadata";
 /// Not a file of Kafka: the first offset from which records of this replica are missing or damaged, until they are

@@ -39,8 +39,9 @@ pub enum Meaning {
     Cut(Diverging),
     /// The leader has answered, so this replica can truncate records that are missing or damaged.
     CopyAgain,
-    /// The leader does not serve yet, and wants to know whether this log has more than its own, which ends here.
-    Compare(Diverging),
+    /// The leader does not serve yet, and wants to know whether this log has more than its own, which ends here. The
+    /// offset is its high watermark.
+    Compare(Diverging, Offset),
     /// The leader does not have the requested offset. The start and end of its log tell what to do.
     OutOfRange,
     /// Any other error. The partition is paused and tried again.
@@ -248,7 +249,7 @@ impl Followed {
                 high_watermark: answer.high_watermark,
                 log_start: answer.log_start_offset,
             }),
-            ErrorCode::NotLeaderOrFollower if diverging.end >= 0 => Meaning::Compare(diverging),
+            ErrorCode::NotLeaderOrFollower if diverging.end >= 0 => Meaning::Compare(diverging, answer.high_watermark),
             ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut => Meaning::CopyAgain,
             ErrorCode::OffsetOutOfRange => Meaning::OutOfRange,
             error => Meaning::Refused(error),

@@ -262,13 +262,17 @@ impl Fetcher {
                     ))
                 }
             }
-            Meaning::Compare(theirs) => match partition.answer_comparison(epoch, theirs)? {
+            Meaning::Compare(theirs, committed) => match partition.answer_comparison(epoch, theirs, committed)? {
                 standing if standing != asked.standing => Ok(standing),
                 _ => Err(Rejection::new(ErrorCode::NotLeaderOrFollower, "it does not serve yet")),
             },
             Meaning::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
             Meaning::Refused(error) => Err(Rejection::new(error, error.name())),
             Meaning::Outdated | Meaning::OutOfRange => partition.standing(epoch),
+        });
+        let done = done.or_else(|rejection| match rejection.code {
+            ErrorCode::CorruptMessage => self.act(key, |partition| partition.pass_damage(epoch, rejection, now)),
+            _ => Err(rejection),
         });
         self.settle(key, epoch, done);
     }

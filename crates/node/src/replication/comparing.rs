@@ -42,6 +42,7 @@ pub(super) struct Comparison {
     end: Offset,
     /// The records below this offset were deleted on purpose.
     start: Offset,
+    high_watermark: Offset,
     is_empty: bool,
     /// Whether records are missing or damaged before the end.
     has_hole: bool,
@@ -71,14 +72,16 @@ enum Verdict {
 impl Comparison {
     fn new(log: &Log, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
         let end = log.end_as_leader();
+        let certain = log.doubtful_from().unwrap_or(end);
         let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
         Comparison {
             leader_epoch,
             epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
             end,
-            start: log.log_start().min(log.doubtful_from().unwrap_or(end)),
+            start: log.log_start().min(certain),
+            high_watermark: log.high_watermark().min(certain),
             is_empty: last_epoch.is_none(),
-            has_hole: log.doubtful_from().is_some_and(|from| from < end),
+            has_hole: certain < end,
             began,
             followers: BTreeMap::new(),
         }
@@ -106,7 +109,7 @@ impl Comparison {
             report.better = Some(fetch);
         }
         if report.better.is_none() || (has_all && has_more) {
-            let own_epoch = LeaderEpoch::try_from(flip(fetch.log_start)).ok().filter(is_valid);
+            let own_epoch = epoch_in_log_start(fetch.log_start).filter(is_valid);
             report.end = Some((own_epoch.unwrap_or(epoch), fetch.offset));
         }
     }
@@ -149,7 +152,7 @@ impl Comparison {
     fn question(&self) -> PartitionData {
         PartitionData {
             error_code: ErrorCode::NotLeaderOrFollower.code(),
-            high_watermark: -1,
+            high_watermark: self.high_watermark,
             log_start_offset: self.start,
             diverging_epoch: EpochEndOffset {
                 epoch: self.epoch,
@@ -162,10 +165,15 @@ impl Comparison {
     }
 }
 
-/// An answer names the leader's epoch as its last one. So the real one travels in place of the log start offset, as a
-/// negative number. This converts in both directions.
-fn flip(number: i64) -> i64 {
-    !number
+/// A follower's answer names the leader's epoch as its last one, so its real last epoch needs another field. It takes the
+/// place of the log start offset, as a negative number, which no real log start offset is.
+fn epoch_as_log_start(epoch: LeaderEpoch) -> Offset {
+    -1 - i64::from(epoch)
+}
+
+/// The reverse of `epoch_as_log_start`. A real log start offset gives a negative epoch.
+fn epoch_in_log_start(log_start: Offset) -> Option<LeaderEpoch> {
+    LeaderEpoch::try_from((-1_i64).checked_sub(log_start)?).ok()
 }
 
 impl Partition {
@@ -217,11 +225,26 @@ impl Partition {
     }
 
     /// The follower's side: the position to fetch from once more, if this log is longer than that of the leader, which
-    /// ends at `theirs`. Should the leader serve by then, it sees a divergence, and does not count this replica as in sync.
-    pub(crate) fn answer_comparison(&self, epoch: LeaderEpoch, theirs: Diverging) -> Result<Standing, Rejection> {
+    /// ends at `theirs` and is known to be committed up to `committed`. Should the leader serve by then, it sees a
+    /// divergence, and does not count this replica as in sync.
+    pub(crate) fn answer_comparison(
+        &self,
+        epoch: LeaderEpoch,
+        theirs: Diverging,
+        committed: Offset,
+    ) -> Result<Standing, Rejection> {
         let log = self.log();
         let common = log.epoch_end_offset(theirs.epoch);
-        let has_all = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
+        let common_end = common.map_or(theirs.end, |(_, end)| end.min(theirs.end));
+        let is_prefix = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
+        // If a later leader has committed other records in their place, the leader's last ones were never committed. That
+        // happens if its files were restored from a copy.
+        let is_overruled = (committed..theirs.end).contains(&common_end)
+            && log.high_watermark() > common_end
+            && log
+                .epoch_at(common_end)
+                .is_some_and(|later| theirs.epoch < later && later < epoch);
+        let has_all = is_prefix || is_overruled;
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.log_start } else { 0 };
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
@@ -231,15 +254,21 @@ impl Partition {
         } else {
             standing.end
         };
-        if end <= theirs.end {
+        // The leader's uncommitted records do not count in its favour.
+        let named_end = if is_overruled {
+            end + theirs.end - common_end
+        } else {
+            end
+        };
+        if named_end <= theirs.end {
             return Ok(standing);
         }
-        self.ahead_in.store(epoch, Ordering::Relaxed);
+        self.as_follower.ahead_in.store(epoch, Ordering::Relaxed);
         let own_epoch = log.epoch_at(end - 1).or(log.latest_epoch()).unwrap_or(0);
         Ok(Standing {
-            end,
+            end: named_end,
             last_epoch: if has_all { theirs.epoch } else { own_epoch },
-            log_start: flip(own_epoch.into()),
+            log_start: epoch_as_log_start(own_epoch),
             is_to_be_cut: false,
             is_start_unchecked: false,
             ..standing
@@ -248,8 +277,8 @@ impl Partition {
 
     /// Call this when the leader has served a fetch. It will not make way for this follower any more.
     pub(super) fn leader_serves(&self) {
-        if self.ahead_in.load(Ordering::Relaxed) >= 0 {
-            self.ahead_in.store(-1, Ordering::Relaxed);
+        if self.as_follower.ahead_in.load(Ordering::Relaxed) >= 0 {
+            self.as_follower.ahead_in.store(-1, Ordering::Relaxed);
             // If this replica lacks records, it may have to be reported as lost again.
             self.brokers.damage_found.notify_one();
         }
@@ -257,7 +286,7 @@ impl Partition {
 
     /// Whether this follower has a longer log than the leader of this epoch had when it compared them.
     pub(super) fn is_ahead_in(&self, epoch: LeaderEpoch) -> bool {
-        self.ahead_in.load(Ordering::Relaxed) == epoch
+        self.as_follower.ahead_in.load(Ordering::Relaxed) == epoch
     }
 
     /// Ends a comparison whose time is up. Returns `false` if there was none.
@@ -362,6 +391,7 @@ mod tests {
             epoch: 4,
             end: 100,
             start: 0,
+            high_watermark: 100,
             is_empty: false,
             has_hole: false,
             began: Uptime(0),
@@ -377,7 +407,7 @@ mod tests {
             id,
             broker_epoch: 1,
             offset,
-            log_start: flip(own_epoch.into()),
+            log_start: epoch_as_log_start(own_epoch),
         };
         (0..FETCHES).for_each(|_| comparison.note(named, fetch, Uptime(now)));
     }

@@ -61,7 +61,7 @@ impl Partition {
     /// Whether readers have to wait, because this log has a hole and a complete replica may take over soon. They would pass
     /// over a missing segment without an error, and miss its records and abort markers.
     pub(crate) fn awaits_repair(&self, log: &Log) -> bool {
-        log.doubtful_from().is_some() && self.expects_followers()
+        log.doubtful_from().is_some() && self.expects_followers() && holds(Rule::AwaitRepair)
     }
 
     fn has_followers_in_sync(&self) -> bool {

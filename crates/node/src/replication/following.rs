@@ -9,16 +9,44 @@
 use crate::replication::partition::{Held, Partition};
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
+use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 use tracing::warn;
 
 /// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
 /// own log has records of a transaction whose marker is empty.
 const MOST_COPIES: u32 = 3;
+
+/// A leader whose log is doubtful sends this as its log start offset. Its followers must not give up records, because
+/// it may be unable to send them again, and its log may begin later only because it has lost segments.
+pub(super) const DOUBTFUL_START: Offset = -1;
+
+/// State of a follower between the responses of its leader. The epochs are -1 at first.
+pub(super) struct FollowerMemory {
+    /// How often it has begun with an empty log since it was last in sync.
+    pub copies_begun: AtomicU32,
+    /// The leader epoch in which it has last compared the start of its empty log with the leader's.
+    start_checked_in: AtomicI32,
+    /// The leader epoch in which it has last checked that the fetched records continue its log without a gap.
+    end_checked_in: AtomicI32,
+    /// The leader epoch in which it has more records than its leader (`comparing.rs`).
+    pub ahead_in: AtomicI32,
+}
+
+impl FollowerMemory {
+    pub fn new() -> FollowerMemory {
+        FollowerMemory {
+            copies_begun: AtomicU32::new(0),
+            start_checked_in: AtomicI32::new(-1),
+            end_checked_in: AtomicI32::new(-1),
+            ahead_in: AtomicI32::new(-1),
+        }
+    }
+}
 
 /// Progress of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +72,18 @@ pub struct Fetched {
     pub log_start: Offset,
 }
 
+impl Fetched {
+    fn is_leader_doubtful(&self) -> bool {
+        self.log_start == DOUBTFUL_START
+    }
+
+    /// Whether offsets are missing between `end` and the first batch.
+    fn has_gap_after(&self, end: Offset) -> bool {
+        let first = batches(&self.records).next();
+        first.is_some_and(|first| first.header.base_offset > end)
+    }
+}
+
 /// The leader's end offset of an epoch, sent because the follower's log diverges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Diverging {
@@ -64,38 +104,22 @@ impl Partition {
         let mut seen = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
-            // The leader sees no divergence if this log ends exactly where its own begins.
-            let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
-            if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), fetched.log_start) {
-                may_take_long(|| self.begin_anew(log, epoch, fetched.log_start, now))?;
+            if fetched.is_leader_doubtful() {
+                if fetched.has_gap_after(log.end_offset()) && append_spare(log, epoch, now)? {
+                    return Ok(());
+                }
+            } else if self.drop_outdated(held, fetched, now)? {
+                return Ok(());
             }
-            if is_unconfirmed && may_have_diverged_unseen(held, fetched) {
-                return may_take_long(|| log.truncate_to(log.high_watermark(), now));
-            }
-            if self.must_copy_anew(held, fetched, now)? {
-                warn!(
-                    "{}-{}: the leader has compacted records that this replica never got; it is copied again",
-                    self.topic, self.index
-                );
-                return may_take_long(|| log.truncate_fully_and_start_at(fetched.log_start, now));
-            }
-            let appended = if fetched.records.is_empty() {
-                None
-            } else {
-                log.append_as_follower(&fetched.records, epoch, now)?
-            };
-            if let Some(last) = appended
-                && last + 1 - log.recovery_point() >= log.settings().flush_messages
-            {
-                // The next fetch tells the leader that this replica has the records, so they must be flushed before.
-                may_take_long(|| log.flush(last + 1, now))?;
+            if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
+                flush_if_due(log, now)?;
             }
             let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
             seen = committed > before;
             // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
             if held.is_in_isr && committed >= fetched.high_watermark {
-                self.copies_begun.store(0, Ordering::Relaxed);
+                self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             }
             log.advance_log_start(fetched.log_start)
         })?;
@@ -103,6 +127,58 @@ impl Partition {
             self.waiters.wake();
         }
         Ok(standing)
+    }
+
+    /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
+    /// records no longer continue the log.
+    fn drop_outdated(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+        let (log, epoch) = (&held.log, held.role.leader_epoch);
+        let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
+        // The leader sees no divergence if this log ends exactly where its own begins.
+        if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), fetched.log_start) {
+            may_take_long(|| self.begin_anew(log, epoch, fetched.log_start, now))?;
+        }
+        if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
+            may_take_long(|| log.truncate_to(log.high_watermark(), now))?;
+            return Ok(true);
+        }
+        if self.must_copy_anew(held, fetched, now)? {
+            warn!(
+                "{}-{}: the leader has compacted records that this replica never got; it is copied again",
+                self.topic, self.index
+            );
+            may_take_long(|| log.truncate_fully_and_start_at(fetched.log_start, now))?;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Whether the uncommitted records must be fetched again. If the leader has copied its log after compaction, each of its
+    /// epochs seems to begin at the first batch that was left, so it may not see a divergence.
+    ///
+    /// The leader must not be adding this replica to the ISR meanwhile. A high watermark beyond the end of this log proves
+    /// that, and so does a gap at its end, because compaction removes only committed records.
+    fn may_have_diverged_unseen(&self, held: &Held, fetched: &Fetched) -> bool {
+        let (log, end) = (&held.log, held.log.end_offset());
+        let is_behind = end < fetched.high_watermark && log.settings().batches.compacted;
+        // Later gaps lie between records of this leader.
+        let epoch = held.role.leader_epoch;
+        let is_first =
+            !fetched.records.is_empty() && self.as_follower.end_checked_in.swap(epoch, Ordering::Relaxed) != epoch;
+        log.high_watermark() < end && !held.may_be_elected && (is_behind || (is_first && fetched.has_gap_after(end)))
+    }
+
+    /// The leader cannot deliver the next batch, so it is taken from a spare segment. Fails with `damage` if there is none.
+    pub(crate) fn pass_damage(
+        &self,
+        epoch: LeaderEpoch,
+        damage: Rejection,
+        now: Timestamp,
+    ) -> Result<Standing, Rejection> {
+        self.follow(epoch, |Held { log, .. }| {
+            let has_passed = log.doubtful_from().is_none() && append_spare(log, epoch, now)?;
+            has_passed.then_some(()).ok_or(damage)
+        })
     }
 
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
@@ -114,10 +190,10 @@ impl Partition {
             return Ok(false);
         }
         if log.log_start() == log.end_offset() {
-            self.copies_begun.fetch_add(1, Ordering::Relaxed);
+            self.as_follower.copies_begun.fetch_add(1, Ordering::Relaxed);
             return Ok(false);
         }
-        let copies = self.copies_begun.load(Ordering::Relaxed);
+        let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
         let has_missed = match log.missed_in(&fetched.records, now) {
             Missed::Nothing => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
@@ -178,7 +254,7 @@ impl Partition {
     /// Removes all records and all state of producers. `start` is the leader's log start offset.
     fn begin_anew(&self, log: &Log, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<(), Rejection> {
         log.truncate_fully_and_start_at(start, now)?;
-        self.start_checked_in.store(epoch, Ordering::Relaxed);
+        self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
         Ok(())
     }
 
@@ -193,7 +269,7 @@ impl Partition {
             if self.is_start_unchecked(held) && held.log.log_start() != leaders_start {
                 held.log.truncate_fully_and_start_at(leaders_start, now)?;
             }
-            self.start_checked_in.store(epoch, Ordering::Relaxed);
+            self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
             Ok(())
         })
     }
@@ -205,7 +281,7 @@ impl Partition {
         !held.may_be_elected
             && start > 0
             && start == held.log.end_offset()
-            && self.start_checked_in.load(Ordering::Relaxed) != held.role.leader_epoch
+            && self.as_follower.start_checked_in.load(Ordering::Relaxed) != held.role.leader_epoch
             && holds(Rule::CheckEmptyLogs)
     }
 
@@ -275,14 +351,19 @@ fn is_beyond_comparison(log: &Log, end: Offset, leaders_start: Offset) -> bool {
     end == leaders_start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
 }
 
-/// Whether the uncommitted records of a compacted log must be fetched again, although the leader sees no divergence. If the
-/// leader has copied its log after compaction, each of its epochs seems to begin at the first batch that was left.
-///
-/// A high watermark beyond the end of this log proves that the leader is not adding this replica to the ISR.
-fn may_have_diverged_unseen(held: &Held, fetched: &Fetched) -> bool {
-    let (log, end) = (&held.log, held.log.end_offset());
-    let is_behind = log.high_watermark() < end && end < fetched.high_watermark;
-    is_behind && !held.may_be_elected && log.settings().batches.compacted
+/// Continues the log from a spare segment. Returns whether it has grown.
+fn append_spare(log: &Log, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
+    let has_grown = may_take_long(|| log.append_spare(epoch, now));
+    flush_if_due(log, now).map(|()| has_grown)
+}
+
+/// Applies `flush.messages`. The next fetch tells the leader that this replica has the records, so it must wait for that.
+fn flush_if_due(log: &Log, now: Timestamp) -> Result<(), Rejection> {
+    let end = log.end_offset();
+    if end - log.recovery_point() < log.settings().flush_messages {
+        return Ok(());
+    }
+    may_take_long(|| log.flush(end, now))
 }
 
 /// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the
@@ -298,239 +379,4 @@ fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::replication::brokers::Brokers;
-    use crate::replication::leader::FollowerFetch;
-    use ottla_base::clock::ManualClock;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
-    use ottla_base::record::compress::Compression;
-    use ottla_base::system::Scratch;
-    use ottla_base::types::{NodeId, Uuid};
-    use ottla_decisions::metadata;
-    use ottla_decisions::metadata::directory;
-    use ottla_disk::log::{LogLocation, LogSettings};
-    use std::sync::Arc;
-
-    const OWN: NodeId = 1;
-    const LEADER: NodeId = 2;
-
-    /// A log of ten records, of which the last five are doubtful.
-    fn doubtful(folder: &Scratch) -> Partition {
-        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
-        let log = Log::create(place, Arc::default(), 0).unwrap();
-        for offset in 0..10 {
-            let mut batch = BatchBuilder::new(BatchSpec {
-                base_offset: offset,
-                ..BatchSpec::default()
-            });
-            batch.push(0, None, Some(b"value"), &[]);
-            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
-        }
-        log.doubt(5).unwrap();
-        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
-        Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers)
-    }
-
-    #[test]
-    fn a_replica_that_may_be_elected_keeps_its_whole_log() {
-        let nothing_new = Fetched {
-            records: Bytes::new(),
-            high_watermark: 0,
-            log_start: 0,
-        };
-        for (case, isr, eligible, directory, kept) in [
-            ("out of the ISR", vec![LEADER, 3], vec![], Uuid::ONE, 5),
-            ("in the ISR", vec![OWN, LEADER, 3], vec![], Uuid::ONE, 10),
-            ("eligible", vec![LEADER], vec![OWN], Uuid::ONE, 10),
-            ("reported as lost", vec![LEADER], vec![OWN], directory::LOST, 5),
-        ] {
-            let folder = Scratch::make().unwrap();
-            let partition = doubtful(&folder);
-            partition.follow_metadata(&metadata::Partition {
-                leader: LEADER,
-                leader_epoch: 1,
-                eligible_leaders: eligible,
-                ..metadata::Partition::new(0, vec![OWN, LEADER, 3], vec![directory, Uuid::ONE, Uuid::ONE], isr)
-            });
-            // The leader must not add the replica to the ISR before the doubtful records are truncated.
-            assert_eq!(partition.standing(1).unwrap().is_to_be_cut, kept == 5, "{case}");
-            // Truncation is refused while the controller may elect this replica.
-            let _ = partition.append_fetched(1, &nothing_new, 0);
-            let standing = partition.standing(1).unwrap();
-            assert_eq!((standing.end, standing.is_to_be_cut), (5, false), "{case}");
-            assert_eq!(partition.log().end_offset(), kept, "{case}");
-        }
-    }
-
-    #[test]
-    fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_once() {
-        const RETENTION_MS: Timestamp = 1_000;
-        let fetched = |base_offset, high_watermark| {
-            let mut batch = BatchBuilder::new(BatchSpec {
-                base_offset,
-                ..BatchSpec::default()
-            });
-            batch.push(0, Some(b"key"), Some(b"value"), &[]);
-            Fetched {
-                records: batch.finish(Compression::NONE),
-                high_watermark,
-                log_start: 0,
-            }
-        };
-        let with_isr = |isr: &[NodeId]| metadata::Partition {
-            leader: LEADER,
-            leader_epoch: 1,
-            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
-        };
-        for (case, next, now, isr, end) in [
-            ("no gap", 1, RETENTION_MS, &[LEADER][..], Some(2)),
-            ("a gap of recent records", 5, RETENTION_MS - 1, &[LEADER], Some(6)),
-            ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
-            ("a gap after a timestamp in the future", 5, -1, &[LEADER], Some(0)),
-            ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
-            ("it is no longer compacted", 5, RETENTION_MS, &[LEADER], Some(0)),
-        ] {
-            let folder = Scratch::make().unwrap();
-            let mut settings = LogSettings::default();
-            let is_compacted = case != "it is no longer compacted";
-            (settings.batches.compacted, settings.delete_retention_ms) = (is_compacted, RETENTION_MS);
-            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
-            let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
-            let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
-            let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
-            // The partition is idle, so the replica gets no fetch response while it is in the ISR.
-            partition.follow_metadata(&with_isr(&[LEADER]));
-            partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
-            partition.follow_metadata(&with_isr(&[LEADER, OWN]));
-            partition.follow_metadata(&with_isr(isr));
-            let standing = partition.append_fetched(1, &fetched(next, 10), now);
-            assert_eq!(standing.ok().map(|standing| standing.end), end, "{case}");
-            if end == Some(0) {
-                // The leader's high watermark is 0, as after a start without its checkpoint.
-                let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
-                assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
-            }
-        }
-    }
-
-    #[test]
-    fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
-        for (from, remains) in [(10, None), (5, Some(5))] {
-            let folder = Scratch::make().unwrap();
-            let partition = doubtful(&folder);
-            partition.log().doubt(from).unwrap();
-            partition.follow_metadata(&metadata::Partition {
-                leader_epoch: 1,
-                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN])
-            });
-            let nothing = FollowerFetch {
-                id: LEADER,
-                broker_epoch: -1,
-                offset: 0,
-                log_start: 0,
-            };
-            (0..3).for_each(|_| drop(partition.compare_with(1, -1, nothing)));
-            assert_eq!(partition.log().doubtful_from(), remains);
-        }
-    }
-
-    #[test]
-    fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_behind() {
-        for own_end in [3, 5] {
-            let folder = Scratch::make().unwrap();
-            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
-            let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
-            for offset in 0..own_end {
-                let mut batch = BatchBuilder::new(BatchSpec {
-                    base_offset: offset,
-                    producer_id: 7,
-                    producer_epoch: 0,
-                    base_sequence: offset as i32,
-                    transactional: true,
-                    ..BatchSpec::default()
-                });
-                batch.push(0, None, Some(b"value"), &[]);
-                log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
-            }
-            let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
-            let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
-            partition.follow_metadata(&metadata::Partition {
-                leader: LEADER,
-                leader_epoch: 1,
-                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
-            });
-            let (epoch, end, log_start) = (0, 3, 3);
-            if own_end > end {
-                partition
-                    .cut_diverging(1, Diverging { epoch, end, log_start }, 0)
-                    .unwrap();
-            } else {
-                let nothing_new = Fetched {
-                    records: Bytes::new(),
-                    high_watermark: end,
-                    log_start,
-                };
-                partition.append_fetched(1, &nothing_new, 0).unwrap();
-            }
-            assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
-            assert_eq!(log.ongoing_transactions(), [], "{own_end}");
-        }
-    }
-
-    #[test]
-    fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
-        for (case, eligible, high_watermark, end) in [
-            ("the leader has committed more", vec![], 9, 1),
-            ("it may be about to join the ISR", vec![], 3, 3),
-            ("it may be elected", vec![OWN], 9, 3),
-        ] {
-            let folder = Scratch::make().unwrap();
-            let mut settings = LogSettings::default();
-            settings.batches.compacted = true;
-            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
-            let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
-            let mut batch = BatchBuilder::new(BatchSpec::default());
-            batch.push(0, Some(b"key"), Some(b"committed"), &[]);
-            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
-            log.advance_high_watermark(1);
-            let mut batch = BatchBuilder::new(BatchSpec {
-                base_offset: 1,
-                ..BatchSpec::default()
-            });
-            (0..2).for_each(|_| batch.push(0, Some(b"key"), Some(b"never committed"), &[]));
-            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
-            let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
-            let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
-            partition.follow_metadata(&metadata::Partition {
-                leader: LEADER,
-                leader_epoch: 1,
-                eligible_leaders: eligible,
-                ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
-            });
-            let fetched = Fetched {
-                records: Bytes::new(),
-                high_watermark,
-                log_start: 0,
-            };
-            assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
-        }
-    }
-
-    #[test]
-    fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
-        for (case, own, theirs, expected) in [
-            ("the leader has less of it", Some((3, 20)), (3, 15), 15),
-            ("the follower has less of it", Some((3, 12)), (3, 15), 12),
-            ("unknown to the follower", Some((2, 10)), (3, 15), 10),
-            ("nothing known here", None, (3, 15), 15),
-        ] {
-            let theirs = Diverging {
-                epoch: theirs.0,
-                end: theirs.1,
-                log_start: 0,
-            };
-            assert_eq!(parting(own, theirs), expected, "{case}");
-        }
-    }
-}
+mod tests;

@@ -1,14 +1,16 @@
 //! One partition on this broker: its log, its role, its followers, and the requests that wait for it.
 //!
-//! A `Partition` is in one of three states. A leader with other replicas has a `Leader`, and commits records once the
-//! ISR has them (`in_sync.rs`). A leader that is the only replica commits them at once. A follower gets its records
-//! from a fetcher (`following.rs`).
+//! A `Partition` is in one of four states. A leader with other replicas has a `Leader`, and commits records once the
+//! ISR has them (`in_sync.rs`). A leader that is the only replica commits them at once. A new leader that may have lost
+//! records serves nothing until it has compared the logs (`comparing.rs`). A follower gets its records from a fetcher
+//! (`following.rs`).
 //!
 //! Appends hold the partition's lock for reading, and a change of the role or of the log takes it for writing. So a
 //! batch is always written in the leader epoch in which it was admitted.
 
 use crate::replication::brokers::Brokers;
 use crate::replication::comparing::Comparison;
+use crate::replication::following::{DOUBTFUL_START, FollowerMemory};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::session::FetchPartition;
@@ -28,7 +30,7 @@ use ottla_disk::log::{How, Log, LogSettings, Proof, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -43,12 +45,7 @@ pub struct Partition {
     pub(super) waiters: Waiters,
     /// Fetches of followers that wait for new records.
     followers_waiting: Waiters,
-    /// How often this follower has begun with an empty log since it was last in sync.
-    pub(super) copies_begun: AtomicU32,
-    /// The leader epoch in which this follower has last compared the start of its empty log with the leader's.
-    pub(super) start_checked_in: AtomicI32,
-    /// The leader epoch in which this follower has more records than its leader (`comparing.rs`); -1 if there is none.
-    pub(super) ahead_in: AtomicI32,
+    pub(super) as_follower: FollowerMemory,
     /// The offset of the latest fetch of flushed records (`damage.rs`).
     pub(super) last_fetched: AtomicI64,
 }
@@ -165,9 +162,7 @@ impl Partition {
             held: RwLock::new(held),
             waiters: Waiters::default(),
             followers_waiting: Waiters::default(),
-            copies_begun: AtomicU32::new(0),
-            start_checked_in: AtomicI32::new(-1),
-            ahead_in: AtomicI32::new(-1),
+            as_follower: FollowerMemory::new(),
             last_fetched: AtomicI64::new(-1),
         }
     }
@@ -221,7 +216,7 @@ impl Partition {
         held.is_in_isr = known.isr.contains(&self.brokers.own);
         if held.is_in_isr != was_in_isr {
             // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
-            self.copies_begun.store(0, Ordering::Relaxed);
+            self.as_follower.copies_begun.store(0, Ordering::Relaxed);
         }
         // Only other replicas could remove their records because of a wrong log dir.
         held.directory = known
@@ -464,14 +459,8 @@ impl Partition {
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
         let mut answer = offsets_of(&log);
-        if let Some(from) = log
-            .doubtful_from()
-            .filter(|_| reading.follower.is_some() && holds(Rule::HideLostStart))
-        {
-            // This log may begin later only because it has lost segments. Followers must keep theirs.
-            answer.log_start_offset = answer.log_start_offset.min(from);
-            // With a higher one, a follower would drop its uncommitted records to fetch them again, and get the hole.
-            answer.high_watermark = answer.high_watermark.min(wanted.offset);
+        if reading.follower.is_some() && log.doubtful_from().is_some() && holds(Rule::TellDoubt) {
+            answer.log_start_offset = DOUBTFUL_START;
         }
         if let Some(diverging) = divergence(&log, wanted)? {
             answer.diverging_epoch = diverging;

@@ -10,6 +10,7 @@ mod histories;
 mod noise;
 mod producing;
 mod retaining;
+mod spares;
 mod swapping;
 mod together;
 mod world;

@@ -1,0 +1,100 @@
+//! A log that may lack records is doubtful from the first of them on, until it has copied them from another replica.
+
+use crate::log::replica::{Log, segment_of};
+use crate::storage::folder::Folder;
+use crate::storage::{folder, replace};
+use ottla_base::blocking::may_take_long;
+use ottla_base::locks::atomic::Ordering;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{Offset, Timestamp};
+use std::io;
+use tracing::warn;
+
+impl Log {
+    /// The first offset from which records may be missing or damaged. The replica must not claim to have anything from
+    /// there on.
+    pub fn doubtful_from(&self) -> Option<Offset> {
+        Some(self.doubtful.load(Ordering::Acquire)).filter(|from| *from != i64::MAX)
+    }
+
+    /// Whether missing or damaged records were found, at the start or since. Unlike `doubtful_from`, this also holds for
+    /// a partition with one replica.
+    pub fn has_lost_records(&self) -> bool {
+        self.has_lost_records.load(Ordering::Acquire)
+    }
+
+    /// Whether a power failure may have taken the end of the log without a trace.
+    pub fn is_end_unproven(&self) -> bool {
+        self.is_end_unproven.load(Ordering::Relaxed)
+    }
+
+    /// Marks the log as doubtful from an offset on, while it is open.
+    pub fn doubt(&self, from: Offset) -> io::Result<()> {
+        note_doubt(&self.folder, from)?;
+        self.doubtful.store(from, Ordering::Release);
+        Ok(())
+    }
+
+    /// Truncates the doubtful part of the log, so that it is fetched again. Call this only when another replica leads
+    /// and has answered.
+    pub fn copy_again(&self, now: Timestamp) -> Result<(), Rejection> {
+        if self.is_end_unproven() {
+            self.is_end_unproven.store(false, Ordering::Relaxed);
+        }
+        let Some(from) = self.doubtful_from() else {
+            return Ok(());
+        };
+        warn!(
+            "{}: records are missing or damaged here from offset {from} on; they are cut off",
+            self.name
+        );
+        may_take_long(|| {
+            if self.lost_end().is_none() {
+                self.keep_spares(from);
+            }
+            self.truncate_to(from, now)
+        })?;
+        self.guarded(self.trust_all())
+    }
+
+    /// Call this when the replica becomes leader. If no records are left after the doubtful offset, the log simply
+    /// continues from there, as in Kafka, and is no longer doubtful. If there are some, the log stays doubtful:
+    /// followers cannot read past the gap, and this replica would later truncate everything written since.
+    pub fn lead(&self, now: Timestamp) {
+        self.is_end_unproven.store(false, Ordering::Relaxed);
+        if self.lost_end().is_some()
+            && let Err(rejection) = self.copy_again(now)
+        {
+            warn!("{}: {}", self.name, rejection.message);
+        }
+    }
+
+    /// The end offset that the log would have after `lead`.
+    pub fn end_as_leader(&self) -> Offset {
+        self.lost_end().unwrap_or_else(|| self.end_offset())
+    }
+
+    /// The doubtful offset, if no records are left after it.
+    fn lost_end(&self) -> Option<Offset> {
+        let from = self.doubtful_from()?;
+        let segments = self.segments();
+        let mut rest = segments.iter().skip(segment_of(&segments, from));
+        let is_empty = rest.all(|segment| matches!(segment.locate(from, segment.size()), Ok(None)));
+        is_empty.then_some(from)
+    }
+
+    /// Marks the log as complete again, because the doubtful records were truncated.
+    pub(crate) fn trust_all(&self) -> io::Result<()> {
+        if self.doubtful_from().is_some() {
+            replace::remove_if_there(&self.folder.named(folder::DOUBTFUL))?;
+            self.doubtful.store(i64::MAX, Ordering::Release);
+        }
+        Ok(())
+    }
+}
+
+/// Stores the doubtful offset in the folder and flushes it. The next start may not detect the loss by itself, and the
+/// records may not be copied by then.
+pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
+    replace::replace(&folder.named(folder::DOUBTFUL), from.to_string().as_bytes(), true)
+}

@@ -1,0 +1,94 @@
+//! Finds transaction indexes that were lost or damaged, and rebuilds them while a log is opened.
+
+use crate::log::epochs::Epochs;
+use crate::log::inventory::Inventory;
+use crate::log::open::Opening;
+use crate::log::producers::Producers;
+use crate::log::recover::Replay;
+use crate::storage::producer_snapshot;
+use crate::storage::replace::{read_small, sync_folder};
+use crate::storage::segment::Segment;
+use ottla_base::types::Offset;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+impl Opening<'_> {
+    /// Finds closed segments that should have a transaction index but have none.
+    pub(super) fn check_lists(
+        &mut self,
+        segments: &[Arc<Segment>],
+        trusted: usize,
+        inventory: &Inventory,
+        (snapshots, producers): (&BTreeMap<Offset, PathBuf>, &Producers),
+    ) -> io::Result<()> {
+        if let Some(had) = self.how.extent_at_stop {
+            if inventory.listed_aborted() < had.aborted {
+                let all = segments.iter().take(trusted).map(|segment| segment.base_offset);
+                self.untrusted_lists.extend(all);
+            }
+            return Ok(());
+        }
+        let has_transactions = producers.saw_transactions();
+        for (index, segment) in segments.iter().enumerate().take(trusted) {
+            let files = inventory.segments.get(&segment.base_offset);
+            if files.is_none_or(|files| files.txn_index.is_some() || files.log == Some(0)) {
+                continue;
+            }
+            let had_transactions = match segments.get(index + 1) {
+                // Compaction does not write empty transaction indexes.
+                Some(_) if self.settings.batches.compacted && self.how.clean => false,
+                Some(next) => saw_transactions(snapshots.get(&next.base_offset))?.unwrap_or(has_transactions),
+                None => has_transactions,
+            };
+            if had_transactions && self.how.is_own {
+                self.untrusted_lists.push(segment.base_offset);
+            } else if had_transactions {
+                segment.txn_index.file.create()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Rebuilds the transaction indexes that cannot be trusted. Without them, read_committed consumers would see
+    /// aborted records.
+    pub(super) fn mend_txn_indexes(
+        &mut self,
+        segments: &[Arc<Segment>],
+        snapshots: &BTreeMap<Offset, PathBuf>,
+    ) -> io::Result<()> {
+        let untrusted = std::mem::take(&mut self.untrusted_lists);
+        for segment in segments
+            .iter()
+            .filter(|segment| untrusted.contains(&segment.base_offset))
+        {
+            self.warn(format!(
+                "the list of aborted transactions of segment {} is made anew",
+                segment.base_offset
+            ));
+            // Any snapshot will do: a transaction whose marker is gone adds nothing to the list.
+            let (producers, _) = self.load_since(0, segments, segment.base_offset, snapshots)?;
+            let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
+            replay.walk(segment, 0, Offset::MAX)?;
+            segment.txn_index.rewrite(&replay.aborted)?;
+            segment.txn_index.file.create()?;
+            // These segments lie below the recovery point, so no later flush would cover the index.
+            segment.txn_index.file.flush()?;
+        }
+        // Otherwise the next power failure could take the new files, and no list would look the same as an empty one.
+        if untrusted.is_empty() {
+            Ok(())
+        } else {
+            sync_folder(&self.place.folder)
+        }
+    }
+}
+
+/// Whether the producer snapshot mentions any transaction; `None` if there is no readable snapshot.
+fn saw_transactions(snapshot: Option<&PathBuf>) -> io::Result<Option<bool>> {
+    let Some(path) = snapshot else { return Ok(None) };
+    let bytes = read_small(path, producer_snapshot::MAX_BYTES)?;
+    let entries = bytes.and_then(|bytes| producer_snapshot::decode(&bytes));
+    Ok(entries.map(|entries| entries.iter().any(|entry| entry.coordinator_epoch >= 0)))
+}

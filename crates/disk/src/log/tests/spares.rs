@@ -1,0 +1,60 @@
+//! A log that is copied again falls back on its old segments where the leader's log is damaged.
+
+use crate::log::How;
+use crate::log::tests::world::{Known, NOW, World, batch_of};
+use bytes::Bytes;
+use ottla_base::record::build::BatchSpec;
+use ottla_base::types::Offset;
+
+const COUNT: Offset = 20;
+const COMMITTED: Offset = 18;
+/// Each segment holds this many batches.
+const PER_SEGMENT: Offset = 5;
+
+/// A log that was cut at offset 1 and restarted, and the batches that it had. The one at offset 7 is damaged.
+fn cut_log() -> (World, Vec<Bytes>) {
+    let batch = batch_of(BatchSpec::default(), &[NOW], 700);
+    let mut world = World::with(|settings| settings.segment_bytes = batch.len() as u32 * PER_SEGMENT as u32);
+    (0..COUNT).for_each(|_| drop(world.log.append(&batch, &How::client(0), NOW).unwrap()));
+    world.log.advance_high_watermark(COMMITTED);
+    let whole = world.all_batches();
+    let segment = world.path("00000000000000000005.log");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[2 * batch.len() + 100] ^= 1;
+    std::fs::write(segment, bytes).unwrap();
+    world.log.doubt(1).unwrap();
+    world.log.copy_again(NOW).unwrap();
+    let known = Known {
+        replicated: true,
+        ..world.stop()
+    };
+    world.reopen(true, known);
+    (world, whole)
+}
+
+#[test]
+fn only_intact_and_committed_records_come_from_spares() {
+    let (world, whole) = cut_log();
+    let mut from_leader = Vec::new();
+    while world.log.end_offset() < COUNT {
+        let end = world.log.end_offset();
+        if !world.log.append_spare(0, NOW) {
+            world.log.append_as_follower(&whole[end as usize], 0, NOW).unwrap();
+            from_leader.push(end);
+        }
+    }
+    assert_eq!(from_leader, [7, COMMITTED, COMMITTED + 1]);
+    assert_eq!(world.all_batches(), whole);
+}
+
+#[test]
+fn spares_are_deleted_as_the_copy_passes_them() {
+    let (world, whole) = cut_log();
+    let mut left = Vec::new();
+    for batch in &whole[1..] {
+        world.log.append_as_follower(batch, 0, NOW).unwrap();
+        world.log.delete_expired_files(NOW).unwrap();
+        left.push(world.names().iter().filter(|name| name.ends_with(".spare")).count());
+    }
+    assert_eq!(left, [4, 4, 4, 3, 3, 3, 3, 3, 2, 2, 2, 2, 2, 1, 1, 1, 0, 0, 0]);
+}

@@ -1,0 +1,293 @@
+//! Tests of a follower's answers to the responses of its leader.
+
+use super::*;
+use crate::replication::brokers::Brokers;
+use crate::replication::leader::FollowerFetch;
+use ottla_base::clock::ManualClock;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
+use ottla_base::system::Scratch;
+use ottla_base::types::{NodeId, Uuid};
+use ottla_decisions::metadata;
+use ottla_decisions::metadata::directory;
+use ottla_disk::log::{LogLocation, LogSettings};
+use std::sync::Arc;
+
+const OWN: NodeId = 1;
+const LEADER: NodeId = 2;
+
+/// A log of ten records, of which the last five are doubtful.
+fn doubtful(folder: &Scratch) -> Partition {
+    let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+    let log = Log::create(place, Arc::default(), 0).unwrap();
+    for offset in 0..10 {
+        let mut batch = BatchBuilder::new(BatchSpec {
+            base_offset: offset,
+            ..BatchSpec::default()
+        });
+        batch.push(0, None, Some(b"value"), &[]);
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    }
+    log.doubt(5).unwrap();
+    let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+    Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers)
+}
+
+#[test]
+fn a_replica_that_may_be_elected_keeps_its_whole_log() {
+    let nothing_new = Fetched {
+        records: Bytes::new(),
+        high_watermark: 0,
+        log_start: 0,
+    };
+    for (case, isr, eligible, directory, kept) in [
+        ("out of the ISR", vec![LEADER, 3], vec![], Uuid::ONE, 5),
+        ("in the ISR", vec![OWN, LEADER, 3], vec![], Uuid::ONE, 10),
+        ("eligible", vec![LEADER], vec![OWN], Uuid::ONE, 10),
+        ("reported as lost", vec![LEADER], vec![OWN], directory::LOST, 5),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let partition = doubtful(&folder);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            eligible_leaders: eligible,
+            ..metadata::Partition::new(0, vec![OWN, LEADER, 3], vec![directory, Uuid::ONE, Uuid::ONE], isr)
+        });
+        // The leader must not add the replica to the ISR before the doubtful records are truncated.
+        assert_eq!(partition.standing(1).unwrap().is_to_be_cut, kept == 5, "{case}");
+        // Truncation is refused while the controller may elect this replica.
+        let _ = partition.append_fetched(1, &nothing_new, 0);
+        let standing = partition.standing(1).unwrap();
+        assert_eq!((standing.end, standing.is_to_be_cut), (5, false), "{case}");
+        assert_eq!(partition.log().end_offset(), kept, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_once() {
+    const RETENTION_MS: Timestamp = 1_000;
+    let fetched = |base_offset, high_watermark| {
+        let mut batch = BatchBuilder::new(BatchSpec {
+            base_offset,
+            ..BatchSpec::default()
+        });
+        batch.push(0, Some(b"key"), Some(b"value"), &[]);
+        Fetched {
+            records: batch.finish(Compression::NONE),
+            high_watermark,
+            log_start: 0,
+        }
+    };
+    let with_isr = |isr: &[NodeId]| metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
+    };
+    for (case, next, now, isr, end) in [
+        ("no gap", 1, RETENTION_MS, &[LEADER][..], Some(2)),
+        ("a gap of recent records", 5, RETENTION_MS - 1, &[LEADER], Some(6)),
+        ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
+        ("a gap after a timestamp in the future", 5, -1, &[LEADER], Some(0)),
+        ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
+        ("it is no longer compacted", 5, RETENTION_MS, &[LEADER], Some(0)),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let mut settings = LogSettings::default();
+        let is_compacted = case != "it is no longer compacted";
+        (settings.batches.compacted, settings.delete_retention_ms) = (is_compacted, RETENTION_MS);
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+        // The partition is idle, so the replica gets no fetch response while it is in the ISR.
+        partition.follow_metadata(&with_isr(&[LEADER]));
+        partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
+        partition.follow_metadata(&with_isr(&[LEADER, OWN]));
+        partition.follow_metadata(&with_isr(isr));
+        let standing = partition.append_fetched(1, &fetched(next, 10), now);
+        assert_eq!(standing.ok().map(|standing| standing.end), end, "{case}");
+        if end == Some(0) {
+            // The leader's high watermark is 0, as after a start without its checkpoint.
+            let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
+            assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
+        }
+    }
+}
+
+#[test]
+fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
+    for (from, remains) in [(10, None), (5, Some(5))] {
+        let folder = Scratch::make().unwrap();
+        let partition = doubtful(&folder);
+        partition.log().doubt(from).unwrap();
+        partition.follow_metadata(&metadata::Partition {
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN])
+        });
+        let nothing = FollowerFetch {
+            id: LEADER,
+            broker_epoch: -1,
+            offset: 0,
+            log_start: 0,
+        };
+        (0..3).for_each(|_| drop(partition.compare_with(1, -1, nothing)));
+        assert_eq!(partition.log().doubtful_from(), remains);
+    }
+}
+
+#[test]
+fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_behind() {
+    for own_end in [3, 5] {
+        let folder = Scratch::make().unwrap();
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
+        for offset in 0..own_end {
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset: offset,
+                producer_id: 7,
+                producer_epoch: 0,
+                base_sequence: offset as i32,
+                transactional: true,
+                ..BatchSpec::default()
+            });
+            batch.push(0, None, Some(b"value"), &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        }
+        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+        });
+        let (epoch, end, log_start) = (0, 3, 3);
+        if own_end > end {
+            partition
+                .cut_diverging(1, Diverging { epoch, end, log_start }, 0)
+                .unwrap();
+        } else {
+            let nothing_new = Fetched {
+                records: Bytes::new(),
+                high_watermark: end,
+                log_start,
+            };
+            partition.append_fetched(1, &nothing_new, 0).unwrap();
+        }
+        assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
+        assert_eq!(log.ongoing_transactions(), [], "{own_end}");
+    }
+}
+
+#[test]
+fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
+    for (case, eligible, high_watermark, end) in [
+        ("the leader has committed more", vec![], 9, 1),
+        ("it may be about to join the ISR", vec![], 3, 3),
+        ("it may be elected", vec![OWN], 9, 3),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let mut settings = LogSettings::default();
+        settings.batches.compacted = true;
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.push(0, Some(b"key"), Some(b"committed"), &[]);
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        log.advance_high_watermark(1);
+        let mut batch = BatchBuilder::new(BatchSpec {
+            base_offset: 1,
+            ..BatchSpec::default()
+        });
+        (0..2).for_each(|_| batch.push(0, Some(b"key"), Some(b"never committed"), &[]));
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            eligible_leaders: eligible,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+        });
+        let fetched = Fetched {
+            records: Bytes::new(),
+            high_watermark,
+            log_start: 0,
+        };
+        assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
+    for (case, own, theirs, expected) in [
+        ("the leader has less of it", Some((3, 20)), (3, 15), 15),
+        ("the follower has less of it", Some((3, 12)), (3, 15), 12),
+        ("unknown to the follower", Some((2, 10)), (3, 15), 10),
+        ("nothing known here", None, (3, 15), 15),
+    ] {
+        let theirs = Diverging {
+            epoch: theirs.0,
+            end: theirs.1,
+            log_start: 0,
+        };
+        assert_eq!(parting(own, theirs), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
+    for (case, log_start, kept) in [("complete", 0, 0), ("doubtful", DOUBTFUL_START, 1)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, true);
+        partition.log().advance_high_watermark(1);
+        // The gap is older than `delete.retention.ms`.
+        let fetched = Fetched {
+            records: record_at(5),
+            high_watermark: 6,
+            log_start,
+        };
+        partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
+        let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
+        assert_eq!(first.iter().count(), kept, "{case}");
+    }
+}
+
+#[test]
+fn an_uncommitted_end_before_a_gap_is_fetched_again_once_whatever_the_leader_has_committed() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let fetched = |offset| Fetched {
+        records: record_at(offset),
+        high_watermark: 0,
+        log_start: 0,
+    };
+    let ends = [5, 0, 5].map(|offset| partition.append_fetched(1, &fetched(offset), 0).unwrap().end);
+    assert_eq!(ends, [0, 1, 6]);
+}
+
+fn record_at(base_offset: Offset) -> Bytes {
+    let mut batch = BatchBuilder::new(BatchSpec {
+        base_offset,
+        ..BatchSpec::default()
+    });
+    batch.push(0, Some(b"key"), Some(b"value"), &[]);
+    batch.finish(Compression::NONE)
+}
+
+/// A follower outside the ISR, with one uncommitted record of an earlier leader epoch.
+fn returning(folder: &Scratch, is_compacted: bool) -> Partition {
+    let mut settings = LogSettings::default();
+    settings.batches.compacted = is_compacted;
+    let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+    let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+    log.append_as_follower(&record_at(0), 0, 0).unwrap();
+    let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+    let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    partition
+}

@@ -1,0 +1,112 @@
+//! Stories about logs with a hole in the middle, also on several replicas at once. Each record is left on at least one.
+
+use crate::cluster::CONTROLLER;
+use crate::configs::{TOPIC, set_config};
+use crate::damage::{flip_bit, nth_segment};
+use crate::readers::read_past_damage;
+use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
+use crate::topics::{NUMBERS, PARTS, Partition};
+use ottla_base::system::simulated::hosts::HostId;
+use ottla_base::system::simulated::{disk, net};
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+use tokio::time::{sleep, timeout};
+
+pub const ALL: &[Story] = &[
+    story("all-damaged-elsewhere", CLUSTER, |stage| {
+        Box::pin(all_damaged_elsewhere(stage))
+    }),
+    story("all-lack-a-segment", CLUSTER, |stage| {
+        Box::pin(all_lack_a_segment(stage))
+    }),
+    story("hole-in-compacted-log", CLUSTER, |stage| {
+        Box::pin(hole_in_compacted_log(stage))
+    }),
+    story("hole-is-not-skipped", CLUSTER, |stage| {
+        Box::pin(hole_is_not_skipped(stage))
+    }),
+];
+
+/// Damages one segment of a broker that is stopped.
+fn damage(stage: &Stage, (broker, partition): (HostId, Partition), number: usize, how: fn(&Path) -> io::Result<()>) {
+    let folder = stage.cluster.folder(broker).join(partition.to_string());
+    let done = nth_segment(&folder, number).and_then(|segment| how(&segment));
+    done.and_then(|()| disk::flush_all(&folder))
+        .expect("the folder of a node that does not run");
+}
+
+fn remove(segment: &Path) -> io::Result<()> {
+    fs::remove_file(segment)
+}
+
+/// Stops the brokers in turn, so that only broker 3 can be elected. Broker 1 has no records, and broker 2 lacks the last one.
+async fn stop_under_load(stage: &Stage, partition: Partition) {
+    set_config(TOPIC, partition.topic.name, "min.insync.replicas", "1").await;
+    for (broker, batches) in [(1, 0), (2, 8), (3, 1)] {
+        stage
+            .write_sized(partition, batches, partition.topic.largest, PATIENCE)
+            .await;
+        stage.cluster.stop(broker).await;
+    }
+}
+
+/// Each replica has a flipped bit in another segment. They notice that one after the other, when they lead.
+async fn all_damaged_elsewhere(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.write_sized(partition, 6, NUMBERS.largest, PATIENCE).await;
+    for (broker, number) in [(1, 1), (2, 2), (3, 3)] {
+        stage.let_lead(broker).await;
+        stage.cluster.stop(broker).await;
+        damage(stage, (broker, partition), number, flip_bit);
+        stage.cluster.start(broker);
+    }
+    for broker in [1, 2, 3] {
+        stage.let_lead(broker).await;
+        if timeout(PATIENCE, read_past_damage(partition, 6)).await.is_err() {
+            return stage.history.wrong("a consumer never gets past the damage");
+        }
+    }
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// The last leader has lost a segment, and the only other replica with records has lost an earlier one.
+async fn all_lack_a_segment(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stop_under_load(stage, partition).await;
+    damage(stage, (2, partition), 2, remove);
+    damage(stage, (3, partition), 5, remove);
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// The last leader has lost a segment of a compacted log. The follower that has it does not know that it was committed.
+async fn hole_in_compacted_log(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    stop_under_load(stage, partition).await;
+    let checkpoint = stage.cluster.folder(2).join("replication-offset-checkpoint");
+    fs::remove_file(checkpoint).expect("the folder of a node that does not run");
+    damage(stage, (3, partition), 3, remove);
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// The last leader has lost a segment. A consumer reads while the complete follower cannot join the ISR yet.
+async fn hole_is_not_skipped(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stop_under_load(stage, partition).await;
+    damage(stage, (3, partition), 3, remove);
+    stage.cluster.start(3);
+    sleep(Duration::from_millis(500)).await;
+    net::cut(3, CONTROLLER);
+    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
+    let mend = async {
+        sleep(Duration::from_millis(1_500)).await;
+        net::mend_all();
+    };
+    tokio::join!(stage.judge(partition), mend);
+    stage.let_lead(3).await;
+}
