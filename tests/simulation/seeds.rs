@@ -36,11 +36,13 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 20] = [
+const RULES_OF_STORIES: [(&str, &str); 22] = [
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),
     ("CompareLogEnds", "all-lost-power"),
     ("LeaveDamagedLogs", "flushed-page-lost"),
+    ("LeaveDamagedLogs", "leader-gets-flipped-bit"),
+    ("LeaveDamagedLogs", "leader-gets-short-file"),
     ("DropUnconfirmed", "diverged-and-trimmed"),
     ("CompareLogEnds", "old-copy-with-uncommitted-end"),
     ("KeepSpares", "all-damaged-elsewhere"),

@@ -5,7 +5,7 @@ use crate::configs::{TOPIC, set_config};
 use crate::damage::{flip_bit, nth_segment};
 use crate::readers::read_past_damage;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
-use crate::topics::{NUMBERS, PARTS, Partition};
+use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{disk, net};
 use std::path::Path;
@@ -26,14 +26,24 @@ pub const ALL: &[Story] = &[
     story("hole-is-not-skipped", CLUSTER, |stage| {
         Box::pin(hole_is_not_skipped(stage))
     }),
+    story("leader-gets-flipped-bit", CLUSTER, |stage| {
+        Box::pin(running_leader_is_damaged(stage, flip_bit))
+    }),
+    story("leader-gets-short-file", CLUSTER, |stage| {
+        Box::pin(running_leader_is_damaged(stage, halve))
+    }),
 ];
 
-/// Damages one segment of a broker that is stopped.
+/// Damages one segment of a replica.
 fn damage(stage: &Stage, (broker, partition): (HostId, Partition), number: usize, how: fn(&Path) -> io::Result<()>) {
     let folder = stage.cluster.folder(broker).join(partition.to_string());
     let done = nth_segment(&folder, number).and_then(|segment| how(&segment));
-    done.and_then(|()| disk::flush_all(&folder))
-        .expect("the folder of a node that does not run");
+    done.and_then(|()| disk::flush_all(&folder)).expect("a segment");
+}
+
+fn halve(segment: &Path) -> io::Result<()> {
+    let file = fs::OpenOptions::new().write(true).open(segment)?;
+    file.set_len(file.metadata()?.len() / 2)
 }
 
 fn remove(segment: &Path) -> io::Result<()> {
@@ -109,4 +119,18 @@ async fn hole_is_not_skipped(stage: &Stage) {
     };
     tokio::join!(stage.judge(partition), mend);
     stage.let_lead(3).await;
+}
+
+/// The active segment of a leader is damaged while its broker runs.
+async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    stage.let_lead(3).await;
+    stage.write_sized(partition, 5, 1_000, PATIENCE).await;
+    damage(stage, (3, partition), 0, how);
+    if timeout(PATIENCE, read_past_damage(partition, 5)).await.is_err() {
+        return stage.history.wrong("a consumer never gets past the damage");
+    }
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
 }

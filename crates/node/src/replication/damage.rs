@@ -1,7 +1,8 @@
 //! Handles damage that a leader finds in its log while it runs: it lets a replica in the ISR lead, and copies the records again.
 //!
 //! A start checks only what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
-//! in one of two ways: a batch header cannot be read, or a client finds a wrong checksum and fetches the same offset again.
+//! in one of two ways: a batch header cannot be read, or a client fetches the same offset again, because it has found a wrong
+//! checksum or the response broke off.
 
 use crate::replication::partition::Partition;
 use ottla_base::blocking::may_take_long;
@@ -9,6 +10,7 @@ use ottla_base::record::batch::batches;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
 use ottla_disk::log::Log;
+use ottla_schema::file_range::FileRange;
 use std::io;
 use std::sync::atomic::Ordering;
 use tracing::warn;
@@ -43,13 +45,13 @@ impl Partition {
         holds(Rule::LeaveDamagedLogs) && may_take_long(|| self.step_aside(damaged)).unwrap_or(false)
     }
 
-    /// Whether this fetch repeats the previous one, and the flushed batch that it asks for has a wrong checksum.
-    pub(super) fn is_stuck_at_damage(&self, log: &Log, offset: Offset) -> bool {
-        let is_repeated = offset < log.recovery_point() && self.last_fetched.swap(offset, Ordering::Relaxed) == offset;
+    /// Whether this fetch repeats the previous one, and the committed records in `range` are damaged.
+    pub(super) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
+        let is_repeated = offset < log.high_watermark() && self.last_fetched.swap(offset, Ordering::Relaxed) == offset;
         is_repeated
             && self.has_followers_in_sync()
             && self.brokers.may_check_batch()
-            && may_take_long(|| has_wrong_checksum(log, offset))
+            && may_take_long(|| is_beyond_the_file(range) || has_wrong_checksum(log, offset))
     }
 
     /// Whether this broker has led for so short a time that complete replicas may still join the ISR.
@@ -69,6 +71,11 @@ impl Partition {
         let leader = held.leader.as_ref().filter(|_| held.role.leads);
         leader.is_some_and(|leader| leader.lock().has_followers_in_sync())
     }
+}
+
+fn is_beyond_the_file(range: &FileRange) -> bool {
+    let about = range.open().and_then(|file| file.metadata());
+    about.is_ok_and(|about| about.len() < range.position + u64::from(range.length))
 }
 
 fn has_wrong_checksum(log: &Log, offset: Offset) -> bool {

@@ -46,7 +46,7 @@ pub struct Partition {
     /// Fetches of followers that wait for new records.
     followers_waiting: Waiters,
     pub(super) as_follower: FollowerMemory,
-    /// The offset of the latest fetch of flushed records (`damage.rs`).
+    /// The offset of the latest fetch of committed records (`damage.rs`).
     pub(super) last_fetched: AtomicI64,
 }
 
@@ -468,7 +468,8 @@ impl Partition {
         }
         let upto = offset_upto(&log, reading.upto);
         let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto)?;
-        if reading.reports && !slice.is_empty() && self.is_stuck_at_damage(&log, wanted.offset) {
+        let is_stuck = |range| self.is_stuck_at_damage(&log, wanted.offset, range);
+        if reading.reports && slice.range.as_ref().is_some_and(is_stuck) {
             return Err(ErrorCode::CorruptMessage);
         }
         if reading.upto == Upto::LastStableOffset {
