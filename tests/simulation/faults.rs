@@ -32,6 +32,7 @@ enum Kind {
     ReturnAlone,
     Damage,
     FullDisk,
+    ShortOfFiles,
     FailedDir,
     ChangedDisk,
     ControllersLosePower,
@@ -39,7 +40,7 @@ enum Kind {
     RivalCandidate,
 }
 
-const KINDS: [Kind; 14] = [
+const KINDS: [Kind; 15] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -50,6 +51,7 @@ const KINDS: [Kind; 14] = [
     Kind::ReturnAlone,
     Kind::Damage,
     Kind::FullDisk,
+    Kind::ShortOfFiles,
     Kind::FailedDir,
     Kind::ChangedDisk,
     Kind::ControllersLosePower,
@@ -160,6 +162,7 @@ impl Faults {
             Kind::ChangedVoters => self.change_voters().await,
             Kind::RivalCandidate => self.rival_candidate().await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
+            Kind::ShortOfFiles => self.run_short_of_files(any(brokers())).await,
             Kind::FailedDir => self.fail_dir(self.weak).await.expect("the folders of a log dir"),
             Kind::ChangedDisk => self.change_disk(self.weak).await.expect("the folders of a log dir"),
         }
@@ -472,6 +475,18 @@ impl Faults {
             self.halt(node).await;
             self.back(node).await;
         }
+    }
+
+    /// Lets some attempts of a broker to open a file fail. What it has left half done may show only at its next start.
+    async fn run_short_of_files(&self, node: HostId) {
+        self.history.note(format_args!("{node} is short of file descriptors"));
+        disk::run_short_of_files(node, true);
+        sleep(up_to(6_000)).await;
+        disk::run_short_of_files(node, false);
+        self.history.note(format_args!("{node} has file descriptors again"));
+        sleep(up_to(12_000)).await;
+        self.halt(node).await;
+        self.back(node).await;
     }
 }
 

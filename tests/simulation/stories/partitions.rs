@@ -22,6 +22,9 @@ use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
     story("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
+    story("compaction-short-of-files", ALONE, |stage| {
+        Box::pin(compaction_short_of_files(stage))
+    }),
     story("missing-logs", CLUSTER, |stage| Box::pin(missing_logs(stage))),
     story("lost-page", CLUSTER, |stage| Box::pin(lost_page(stage))),
     story("replaced-record", CLUSTER, |stage| Box::pin(replaced_record(stage))),
@@ -480,5 +483,29 @@ async fn flipped_epoch(stage: &Stage) {
     stage.damage(Damage::FlippedEpoch, 3, topics::LONG.name);
     stage.cluster.start(3);
     stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// Now and then a file cannot be opened while a log is compacted. No round may leave files that the next start would use.
+async fn compaction_short_of_files(stage: &Stage) {
+    let partition = LATEST.partition(0);
+    let folder = stage.cluster.folder(1).join(partition.to_string());
+    for _ in 0..20 {
+        // After an error, a log is not compacted for a minute.
+        stage.cluster.stop(1).await;
+        stage.cluster.start(1);
+        stage.write_sized(partition, 3, 2_000, PATIENCE).await;
+        disk::run_short_of_files(1, true);
+        for _ in 0..6 {
+            sleep(Duration::from_millis(300)).await;
+            let files = std::fs::read_dir(&folder).expect("the folder of a partition").flatten();
+            let mut names = files.map(|file| file.file_name().to_string_lossy().into_owned());
+            if let Some(name) = names.find(|name| name.ends_with(".swap")) {
+                return stage.history.wrong(format_args!("compaction has left {name}"));
+            }
+        }
+        disk::run_short_of_files(1, false);
+    }
+    stage.expect_all_to_run().await;
     stage.judge(partition).await;
 }

@@ -1,18 +1,23 @@
 //! Points just before a file changes, at which `tests/crash/` kills the process. Release builds contain no code for
 //! this. In a simulation, the simulated machine is called instead. It can also refuse the write because the disk is
-//! full.
+//! full, and refuse to open a file because there are no file descriptors left.
 //!
 //! `OTTLA_CRASH_AT` is the number of the point at which the process ends as with `kill -9`. With `OTTLA_CRASH_TORN`,
 //! half of the data is written first, as if the disk was full or the machine failed during the write.
 
 #[cfg(feature = "simulation")]
-pub use crate::system::simulated::disk::reached;
-#[cfg(feature = "simulation")]
-pub use crate::system::simulated::disk::reached_before_writing;
+pub use crate::system::simulated::disk::{before_opening, reached, reached_before_writing};
 #[cfg(not(any(feature = "simulation", feature = "schedules")))]
 pub use counting::*;
 #[cfg(feature = "schedules")]
 pub use scheduled::*;
+
+/// A point before a file is opened. Only a simulation fails here.
+#[cfg(not(feature = "simulation"))]
+#[inline(always)]
+pub fn before_opening() -> std::io::Result<()> {
+    Ok(())
+}
 
 /// With `schedules`, other tasks can run before a file changes.
 #[cfg(feature = "schedules")]

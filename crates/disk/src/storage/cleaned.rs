@@ -139,6 +139,7 @@ impl CleanedSegment {
 
     fn side_file(&mut self, kind: &'static str, bytes: &[u8]) -> io::Result<()> {
         crash_point::reached();
+        crash_point::before_opening()?;
         let mut file = File::create(self.path(kind, folder::CLEANED))?;
         self.kinds.push(kind);
         write(&mut file, bytes)?;

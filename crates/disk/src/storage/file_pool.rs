@@ -147,7 +147,7 @@ impl PooledFile {
                 return Ok(file.clone());
             }
             crash_point::reached();
-            match how.open(path()) {
+            match crash_point::before_opening().and_then(|()| how.open(path())) {
                 Ok(file) => break handle.insert(Arc::new(file)).clone(),
                 Err(error) => {
                     drop(handle);

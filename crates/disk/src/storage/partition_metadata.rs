@@ -33,6 +33,7 @@ pub fn read(path: &Path) -> io::Result<MetadataContent> {
 /// Writes the file. This is not atomic: an incomplete file is unreadable, and is rebuilt from the cluster metadata.
 pub fn write(path: &Path, topic_id: Uuid) -> io::Result<()> {
     let text = encode(topic_id);
+    crash_point::before_opening()?;
     crash_point::reached_before_writing(|| std::fs::write(path, half(text.as_ref())))?;
     std::fs::write(path, text)
 }

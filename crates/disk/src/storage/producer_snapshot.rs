@@ -34,6 +34,7 @@ pub struct ProducerEntry {
 /// Writes a snapshot. This is not atomic: an incomplete file has a wrong checksum, and is rebuilt from the log.
 pub fn write(path: &Path, entries: &[ProducerEntry]) -> io::Result<()> {
     let bytes = encode(entries);
+    crash_point::before_opening()?;
     crash_point::reached_before_writing(|| std::fs::write(path, half(&bytes)))?;
     std::fs::write(path, bytes)
 }

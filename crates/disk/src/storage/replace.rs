@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 pub fn replace(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
     let temporary = with_suffix(path, ".tmp");
     crash_point::reached();
+    crash_point::before_opening()?;
     let mut file = File::create(&temporary)?;
     crash_point::reached_before_writing(|| (&file).write_all(half(bytes)))?;
     file.write_all(bytes)?;
@@ -37,7 +38,7 @@ pub fn sync(path: &Path) -> io::Result<()> {
 /// Like `sync`, if the caller flushes the folder itself.
 pub(crate) fn sync_file(path: &Path) -> io::Result<()> {
     crash_point::reached();
-    match File::open(path) {
+    match open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         file => system::sync_all(&file?),
     }
@@ -45,8 +46,19 @@ pub(crate) fn sync_file(path: &Path) -> io::Result<()> {
 
 /// Makes creations, renames and removals in a folder durable.
 pub(crate) fn sync_folder(path: &Path) -> io::Result<()> {
+    flush_folder(&open(path)?)
+}
+
+/// Like `sync_folder`, for a folder that is open.
+pub(crate) fn flush_folder(folder: &File) -> io::Result<()> {
     crash_point::reached();
-    system::sync_all(&File::open(path)?)
+    system::sync_all(folder)
+}
+
+/// Opens a file or folder for reading.
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    crash_point::before_opening()?;
+    File::open(path)
 }
 
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -75,7 +87,7 @@ pub(crate) fn rename_if_there(from: &Path, to: &Path) -> io::Result<bool> {
 
 /// Reads a file of at most `limit` bytes. A larger one is an error, a missing one returns `None`.
 pub(crate) fn read_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8>>> {
-    let file = match File::open(path) {
+    let file = match open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),

@@ -26,6 +26,7 @@ static DISKS: Mutex<Disks> = Mutex::new(Disks {
     files: BTreeMap::new(),
     folders: BTreeMap::new(),
     full: BTreeSet::new(),
+    short_of_files: BTreeSet::new(),
     losses: BTreeMap::new(),
     remounts: BTreeMap::new(),
 });
@@ -41,6 +42,8 @@ struct Disks {
     folders: BTreeMap<Inode, Names>,
     /// Hosts on which every write fails.
     full: BTreeSet<HostId>,
+    /// Hosts on which some files cannot be opened.
+    short_of_files: BTreeSet<HostId>,
     /// How often the power of each host has failed.
     losses: BTreeMap<HostId, u64>,
     /// How often the disk that is mounted at each folder has lost its unflushed data by itself.
@@ -87,6 +90,26 @@ pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io
     } else {
         Ok(())
     }
+}
+
+/// Called before a file is opened. Fails now and then on a host that is short of file descriptors.
+pub fn before_opening() -> io::Result<()> {
+    let is_short = hosts::current().is_some_and(|life| DISKS.lock().short_of_files.contains(&life.host));
+    if is_short && chance::once_in(8) {
+        Err(rustix::io::Errno::MFILE.into())
+    } else {
+        Ok(())
+    }
+}
+
+/// Makes a host short of file descriptors, or ends that.
+pub fn run_short_of_files(host: HostId, is_short: bool) {
+    let mut disks = DISKS.lock();
+    if is_short {
+        disks.short_of_files.insert(host)
+    } else {
+        disks.short_of_files.remove(&host)
+    };
 }
 
 /// Remembers the current content of a file, or the names in a directory, as safe from a power failure.

@@ -6,11 +6,14 @@
 use crate::log::replica::{Log, Writer};
 use crate::log::segment_list;
 use crate::storage::cleaned::CleanedSegment;
-use crate::storage::replace::sync_folder;
+use crate::storage::replace;
+use crate::storage::replace::flush_folder;
 use crate::storage::segment::Segment;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::Timestamp;
+use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 impl Log {
@@ -22,23 +25,38 @@ impl Log {
         cuts: u64,
         now: Timestamp,
     ) -> Result<bool, Rejection> {
-        let swapped = {
+        let folder = {
             let _flushing = self.flushing.lock();
             let mut writer = self.writer();
             let place = self.place_of(old).filter(|_| self.cleaning.is_current(cuts));
-            match place.filter(|_| self.usable().is_ok()) {
-                Some(place) => self.guarded(self.swap(&mut writer, place, cleaned, now)).map(|()| true),
-                None => self.guarded(cleaned.discard()).map(|()| false),
-            }
-        }?;
-        if swapped {
-            self.guarded(sync_folder(&self.path()))?;
+            let Some(place) = place.filter(|_| self.usable().is_ok()) else {
+                return self.guarded(cleaned.discard()).map(|()| false);
+            };
+            let folder = match self.prepare_swap(&place) {
+                Ok(folder) => folder,
+                Err(error) => return self.guarded(cleaned.discard().and(Err(error))),
+            };
+            self.guarded(self.swap(&mut writer, &folder, place, cleaned, now))?;
+            folder
+        };
+        self.guarded(flush_folder(&folder)).map(|()| true)
+    }
+
+    /// Does everything that needs a new file descriptor, and returns the open folder. If there is none left, the log stays
+    /// online, so the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
+    fn prepare_swap(&self, place: &Range<usize>) -> io::Result<File> {
+        let folder = replace::open(&self.path())?;
+        if place.len() > 1 {
+            // The compacted segment gets the base offset of the first one that it replaces.
+            let mut list = self.segments().to_vec();
+            list.drain(place.start + 1..place.end);
+            segment_list::write(&self.folder, &list)?;
         }
-        Ok(swapped)
+        Ok(folder)
     }
 
     /// Indexes of these segments in the list, if they are all still in it.
-    fn place_of(&self, old: &[Arc<Segment>]) -> Option<std::ops::Range<usize>> {
+    fn place_of(&self, old: &[Arc<Segment>]) -> Option<Range<usize>> {
         let segments = self.segments();
         let first = old.first()?;
         let from = segments.iter().position(|segment| Arc::ptr_eq(segment, first))?;
@@ -53,7 +71,8 @@ impl Log {
     fn swap(
         &self,
         writer: &mut Writer,
-        place: std::ops::Range<usize>,
+        folder: &File,
+        place: Range<usize>,
         cleaned: CleanedSegment,
         now: Timestamp,
     ) -> io::Result<()> {
@@ -61,17 +80,11 @@ impl Log {
         let segments = self.segments();
         let outside = segments.iter().enumerate().filter(|(index, _)| !place.contains(index));
         self.expect_extent(outside.map(|(_, segment)| segment), &cleaned);
-        // The compacted segment gets the base offset of the first one that it replaces.
-        let mut list = segments.to_vec();
-        list.drain(place.start + 1..place.end);
-        if place.len() > 1 {
-            segment_list::write(&self.folder, &list)?;
-        }
         cleaned.announce()?;
         // A power failure may keep any subset of renames that were not flushed. So each step is flushed before the next
         // one. Otherwise neither the old segments nor the compacted one might be left. Only writers of this partition
         // wait for these flushes.
-        sync_folder(&self.path())?;
+        flush_folder(folder)?;
         for (index, segment) in segments.iter().enumerate().take(place.end).skip(place.start) {
             let mut files = segment.set_aside()?;
             if index > place.start {
@@ -79,9 +92,10 @@ impl Log {
             }
             self.remove_later(writer, files, now);
         }
-        sync_folder(&self.path())?;
+        flush_folder(folder)?;
         let cleaned = Arc::new(cleaned.settle(&self.place.pool)?);
-        list.splice(place.start..=place.start, [cleaned]);
+        let mut list = segments.to_vec();
+        list.splice(place, [cleaned]);
         self.set_segments(list);
         self.tell_extent();
         writer.folder_changed = true;
