@@ -36,7 +36,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 22] = [
+const RULES_OF_STORIES: [(&str, &str); 26] = [
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),
     ("CompareLogEnds", "all-lost-power"),
@@ -47,6 +47,10 @@ const RULES_OF_STORIES: [(&str, &str); 22] = [
     ("CompareLogEnds", "old-copy-with-uncommitted-end"),
     ("KeepSpares", "all-damaged-elsewhere"),
     ("KeepSpares", "all-lack-a-segment"),
+    ("KeepSpares", "all-damaged-in-compacted-log"),
+    ("KeepSpares", "only-good-copy-is-fetched-again"),
+    ("AwaitRepair", "hole-and-absent-broker"),
+    ("AwaitRepair", "hole-has-the-marker"),
     ("TellDoubt", "last-leader-lacks-start"),
     ("TellDoubt", "hole-in-compacted-log"),
     ("AwaitRepair", "hole-is-not-skipped"),

@@ -151,12 +151,14 @@ impl Transactional {
     }
 
     /// Aborts a transaction with the record "aborted", and then commits one with the record "committed". `before_end`
-    /// runs while the first one is open, and `between` after it. Returns whether the commit was acknowledged.
+    /// runs while the first one is open, `between` after it, and `before_commit` while the second one is open.
+    /// Returns whether the commit was acknowledged.
     pub async fn abort_then_commit(
         &self,
         partition: Partition,
         before_end: impl Future<Output = ()>,
         between: impl Future<Output = ()>,
+        before_commit: impl Future<Output = ()>,
     ) -> bool {
         let mut producer = self.producer();
         self.begin(&mut producer, 10 * LONG).await;
@@ -167,6 +169,7 @@ impl Transactional {
         }
         between.await;
         self.insist(&mut producer, partition, "committed").await;
+        before_commit.await;
         self.end(&mut producer, true).await.is_ok()
     }
 

@@ -320,7 +320,9 @@ async fn marker_lost_everywhere(stage: &Stage, late: &str) {
     let (name, history) = ("producer".into(), stage.history.clone());
     let whole = async {
         let producer = Transactional { name, history };
-        let is_committed = producer.abort_then_commit(partition, before_end, between).await;
+        let is_committed = producer
+            .abort_then_commit(partition, before_end, between, async {})
+            .await;
         let read = read_all(partition, &stage.history).await;
         (is_committed, Vec::from_iter(read.into_values()))
     };
@@ -337,7 +339,10 @@ async fn emptied_index_returns(stage: &Stage) {
     let (name, history) = ("producer".into(), stage.history.clone());
     let producer = Transactional { name, history };
     stage.let_lead(1).await;
-    if !producer.abort_then_commit(partition, async {}, async {}).await {
+    if !producer
+        .abort_then_commit(partition, async {}, async {}, async {})
+        .await
+    {
         return stage.history.wrong("the transaction was not committed");
     }
     stage.write(partition, 1).await;

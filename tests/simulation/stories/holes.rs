@@ -3,9 +3,10 @@
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{flip_bit, nth_segment};
-use crate::readers::read_past_damage;
+use crate::readers::{read_all, read_past_damage};
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
+use crate::transactions::Transactional;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{disk, net};
 use std::path::Path;
@@ -15,7 +16,19 @@ use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
     story("all-damaged-elsewhere", CLUSTER, |stage| {
-        Box::pin(all_damaged_elsewhere(stage))
+        Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0)))
+    }),
+    story("all-damaged-in-compacted-log", CLUSTER, |stage| {
+        Box::pin(all_damaged_elsewhere(stage, PARTS.partition(0)))
+    }),
+    story("only-good-copy-is-fetched-again", CLUSTER, |stage| {
+        Box::pin(only_good_copy_is_fetched_again(stage))
+    }),
+    story("hole-has-the-marker", CLUSTER, |stage| {
+        Box::pin(hole_has_the_marker(stage))
+    }),
+    story("hole-and-absent-broker", CLUSTER, |stage| {
+        Box::pin(hole_and_absent_broker(stage))
     }),
     story("all-lack-a-segment", CLUSTER, |stage| {
         Box::pin(all_lack_a_segment(stage))
@@ -62,9 +75,8 @@ async fn stop_under_load(stage: &Stage, partition: Partition) {
 }
 
 /// Each replica has a flipped bit in another segment. They notice that one after the other, when they lead.
-async fn all_damaged_elsewhere(stage: &Stage) {
-    let partition = NUMBERS.partition(0);
-    stage.write_sized(partition, 6, NUMBERS.largest, PATIENCE).await;
+async fn all_damaged_elsewhere(stage: &Stage, partition: Partition) {
+    stage.write_sized(partition, 6, partition.topic.largest, PATIENCE).await;
     for (broker, number) in [(1, 1), (2, 2), (3, 3)] {
         stage.let_lead(broker).await;
         stage.cluster.stop(broker).await;
@@ -104,20 +116,18 @@ async fn hole_in_compacted_log(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// The last leader has lost a segment. A consumer reads while the complete follower cannot join the ISR yet.
+/// The last leader has lost a segment. Clients try to use it while the complete follower cannot join the ISR yet.
 async fn hole_is_not_skipped(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stop_under_load(stage, partition).await;
     damage(stage, (3, partition), 3, remove);
-    stage.cluster.start(3);
-    sleep(Duration::from_millis(500)).await;
-    net::cut(3, CONTROLLER);
-    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
-    let mend = async {
-        sleep(Duration::from_millis(1_500)).await;
-        net::mend_all();
+    let write = async {
+        // The retry of a batch that lay in the hole would be written a second time.
+        if stage.write_sized(partition, 1, 100, Duration::from_millis(1_900)).await {
+            stage.history.wrong("a log with a hole has taken a record");
+        }
     };
-    tokio::join!(stage.judge(partition), mend);
+    tokio::join!(stage.judge(partition), write, start_with_late_isr(stage));
     stage.let_lead(3).await;
 }
 
@@ -133,4 +143,69 @@ async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<(
     }
     stage.let_lead(3).await;
     stage.judge(partition).await;
+}
+
+/// A follower has lost its high watermark, so it fetches a compacted log again. The leader does not know that it is damaged.
+async fn only_good_copy_is_fetched_again(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    stop_under_load(stage, partition).await;
+    let checkpoint = stage.cluster.folder(2).join("replication-offset-checkpoint");
+    fs::remove_file(checkpoint).expect("the folder of a node that does not run");
+    damage(stage, (3, partition), 3, flip_bit);
+    [2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    if timeout(PATIENCE, read_past_damage(partition, 9)).await.is_err() {
+        return stage.history.wrong("a consumer never gets past the damage");
+    }
+    stage.judge(partition).await;
+}
+
+/// As `hole_is_not_skipped`, but the comparison takes its full time, because broker 1 stays away.
+async fn hole_and_absent_broker(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stop_under_load(stage, partition).await;
+    damage(stage, (3, partition), 3, remove);
+    [2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    let delay_isr = async {
+        sleep(Duration::from_millis(2_500)).await;
+        net::cut(3, CONTROLLER);
+        sleep(Duration::from_millis(2_000)).await;
+        net::mend_all();
+    };
+    tokio::join!(stage.judge(partition), delay_isr);
+}
+
+/// The last leader has lost the segment with the marker of one transaction and the record of the next one, which is still open.
+/// It must not write that marker again, because it would end the second transaction on the replica that has the segment.
+async fn hole_has_the_marker(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    set_config(TOPIC, PARTS.name, "min.compaction.lag.ms", "600000").await;
+    let fill_segment = async {
+        stage.write_sized(partition, 1, PARTS.largest, PATIENCE).await;
+    };
+    let before_commit = async {
+        set_config(TOPIC, "__transaction_state", "min.insync.replicas", "1").await;
+        stop_under_load(stage, partition).await;
+        damage(stage, (3, partition), 2, remove);
+        start_with_late_isr(stage).await;
+        stage.let_lead(2).await;
+    };
+    let (name, history) = ("producer".into(), stage.history.clone());
+    let producer = Transactional { name, history };
+    let is_committed = producer
+        .abort_then_commit(partition, fill_segment, async {}, before_commit)
+        .await;
+    let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+    if !is_committed || !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
+        stage.history.wrong("the second transaction is lost");
+    }
+}
+
+/// Starts all brokers, so that broker 3 leads for a while before the others can join the ISR.
+async fn start_with_late_isr(stage: &Stage) {
+    stage.cluster.start(3);
+    sleep(Duration::from_millis(500)).await;
+    net::cut(3, CONTROLLER);
+    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
+    sleep(Duration::from_millis(1_500)).await;
+    net::mend_all();
 }

@@ -41,7 +41,7 @@ pub enum Rule {
     DropUnconfirmed,
     /// A leader that has lost records does not make its followers delete theirs.
     TellDoubt,
-    /// Clients of a new leader with a hole in its log wait for a complete replica, instead of skipping the hole.
+    /// Clients of a new leader with a hole in its log wait for a complete replica.
     AwaitRepair,
     /// A new leader that may have lost records lets a follower lead that has more.
     CompareLogEnds,

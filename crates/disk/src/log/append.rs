@@ -200,6 +200,7 @@ impl Log {
         let settings = self.settings();
         let mut writer = self.writer();
         self.usable()?;
+        self.make_room_for(records.len() as u64, &mut writer);
         let mut last = None;
         for batch in batches(records) {
             self.check_replicated(&batch)?;

@@ -31,6 +31,7 @@ impl Log {
     /// Marks the log as doubtful from an offset on, while it is open.
     pub fn doubt(&self, from: Offset) -> io::Result<()> {
         note_doubt(&self.folder, from)?;
+        self.has_lost_records.store(true, Ordering::Release);
         self.doubtful.store(from, Ordering::Release);
         Ok(())
     }
@@ -50,7 +51,7 @@ impl Log {
         );
         may_take_long(|| {
             if self.lost_end().is_none() {
-                self.keep_spares(from);
+                self.keep_spares(from..self.high_watermark());
             }
             self.truncate_to(from, now)
         })?;

@@ -10,9 +10,11 @@ use ottla_base::record::header::BatchHeader;
 use ottla_base::types::Timestamp;
 
 /// Whether fetched batches lack tombstones or markers that this follower needs for records that it already has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missed {
     Nothing,
+    /// Records were removed, but they are too young to have been tombstones or markers.
+    Recent,
     /// Records were removed that are old enough to have been tombstones or markers.
     Perhaps,
     /// A transaction is open in this log, and its marker no longer says whether it was committed.
@@ -22,7 +24,7 @@ pub enum Missed {
 impl Log {
     /// Looks at batches from the leader before they are appended.
     pub fn missed_in(&self, records: &[u8], now: Timestamp) -> Missed {
-        let expired = now.saturating_sub(self.settings().delete_retention_ms);
+        let expired = || now.saturating_sub(self.settings().delete_retention_ms);
         let mut missed = Missed::Nothing;
         let mut previous: Option<BatchHeader> = None;
         for header in batches(records).map(|batch| batch.header) {
@@ -38,9 +40,10 @@ impl Log {
             // The removed records were written after the previous batch, so they cannot have expired before it.
             // A timestamp in the future says nothing about when that batch was written.
             let before = || previous.or_else(|| self.header_at(expected - 1));
-            let is_recent = |before: BatchHeader| expired < before.max_timestamp && before.max_timestamp <= now;
-            if lacks_records && !before().is_some_and(is_recent) {
-                missed = Missed::Perhaps;
+            let is_recent = |before: BatchHeader| expired() < before.max_timestamp && before.max_timestamp <= now;
+            if lacks_records {
+                let is_harmless = before().is_some_and(is_recent);
+                missed = missed.max(if is_harmless { Missed::Recent } else { Missed::Perhaps });
             }
             previous = Some(header);
         }

@@ -102,6 +102,7 @@ impl Log {
             report: OpenReport::default(),
             untrusted_lists: Vec::new(),
             doubtful: None,
+            may_have_holes: false,
             epochs_are_new: false,
             was_unchecked: inventory.is_unchecked,
             listed: if settings.batches.compacted {
@@ -117,11 +118,11 @@ impl Log {
         opening.look_for_added_bytes(&inventory)?;
         let has_shrunk = opening.has_shrunk(inventory.bytes());
         let beginning = opening.begin(inventory)?;
+        let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();
         let report = opening.report;
         let log = Log::begin(place, folder, beginning);
         log.writer().spares.files = spares;
-        log.has_lost_records
-            .store(has_shrunk || report.lost_from.is_some(), Ordering::Release);
+        log.has_lost_records.store(has_lost_records, Ordering::Release);
         log.is_end_unproven.store(how.lost_power(), Ordering::Relaxed);
         Ok((log, report))
     }
@@ -173,6 +174,8 @@ struct Opening<'a> {
     untrusted_lists: Vec<Offset>,
     /// The first offset from which records may be missing or damaged.
     doubtful: Option<Offset>,
+    /// Whether the log is doubtful for another reason than a missing topic id.
+    may_have_holes: bool,
     /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
     epochs_are_new: bool,
     /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
@@ -233,7 +236,7 @@ impl Opening<'_> {
                 if !fresh {
                     // Nothing proves that these records belong to this topic and not to an earlier one of the same
                     // name.
-                    self.doubt(self.how.log_start)?;
+                    self.doubt_origin()?;
                     self.warn("partition.metadata was missing or unreadable and is written anew".into());
                 }
                 partition_metadata::write(&path, self.place.topic_id)?;
@@ -317,6 +320,7 @@ impl Opening<'_> {
     /// Marks the log as doubtful from an offset on. This is stored before any file is repaired, so that a crash during
     /// the repair does not hide the loss.
     fn doubt(&mut self, from: Offset) -> io::Result<()> {
+        self.may_have_holes |= self.how.replicated;
         if !self.how.replicated || self.doubtful.is_some_and(|known| known <= from) {
             return Ok(());
         }
@@ -324,10 +328,19 @@ impl Opening<'_> {
         note_doubt(self.folder, from)
     }
 
+    /// Marks the whole log as doubtful, although nothing seems to be missing in it.
+    fn doubt_origin(&mut self) -> io::Result<()> {
+        let may_have_holes = self.may_have_holes;
+        self.doubt(self.how.log_start)?;
+        self.may_have_holes = may_have_holes;
+        Ok(())
+    }
+
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
     fn recall_doubt(&mut self) -> io::Result<()> {
         let stored = self.read_offset(folder::DOUBTFUL)?;
         self.doubtful = stored.map(|from| from.unwrap_or(self.how.log_start));
+        self.may_have_holes = stored.is_some() && self.how.replicated;
         Ok(())
     }
 

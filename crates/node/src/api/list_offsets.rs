@@ -135,6 +135,9 @@ impl Asker {
             Err(ErrorCode::NotLeaderOrFollower) if self.any_replica => {}
             checked => drop(checked?),
         }
+        if self.upto != Upto::LogEnd && partition.awaits_repair(&partition.log()) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         match self.at(partition, wanted.timestamp).await {
             Err(ErrorCode::OffsetNotAvailable) if self.version < FIRST_TO_KNOW_UNAVAILABLE => {
                 Err(ErrorCode::LeaderNotAvailable)

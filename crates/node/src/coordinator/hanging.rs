@@ -221,6 +221,10 @@ impl Hanging {
             let leads_soon = known.is_some_and(|known| known.leader == node || may_lead(known));
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
+        if partition.awaits_repair(&partition.log()) {
+            // Another replica may have the marker, and records of the producer's next transaction after it.
+            return Look::TooEarly;
+        }
         let is_alone = |known: &metadata::Partition| known.replicas.len() == 1;
         let coordinators = image.topic(self.transactions.topic());
         let has_one_clock = known.is_some_and(|known| is_alone(known))

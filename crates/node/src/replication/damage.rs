@@ -4,7 +4,8 @@
 //! in one of two ways: a batch header cannot be read, or a client fetches the same offset again, because it has found a wrong
 //! checksum or the response broke off.
 
-use crate::replication::partition::Partition;
+use crate::replication::brokers::Brokers;
+use crate::replication::partition::{Held, Partition};
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
 use ottla_base::system::rules::{Rule, holds};
@@ -54,22 +55,33 @@ impl Partition {
             && may_take_long(|| is_beyond_the_file(range) || has_wrong_checksum(log, offset))
     }
 
-    /// Whether this broker has led for so short a time that complete replicas may still join the ISR.
+    /// Whether this broker leads, and complete replicas may still join the ISR.
     pub(crate) fn expects_followers(&self) -> bool {
-        let elected_at = self.held().leader.as_ref().map(|leader| leader.lock().elected_at());
-        elected_at.is_some_and(|at| self.brokers.now() - at < self.brokers.longest_lag_ms())
+        self.held().expects_followers(&self.brokers)
     }
 
-    /// Whether readers have to wait, because this log has a hole and a complete replica may take over soon. They would pass
-    /// over a missing segment without an error, and miss its records and abort markers.
+    /// Whether readers of this log have to wait: see `Held::awaits_repair`. A complete log needs no lock for that.
     pub(crate) fn awaits_repair(&self, log: &Log) -> bool {
-        log.doubtful_from().is_some() && self.expects_followers() && holds(Rule::AwaitRepair)
+        log.doubtful_from().is_some() && self.held().awaits_repair(&self.brokers)
     }
 
     fn has_followers_in_sync(&self) -> bool {
         let held = self.held();
         let leader = held.leader.as_ref().filter(|_| held.role.leads);
         leader.is_some_and(|leader| leader.lock().has_followers_in_sync())
+    }
+}
+
+impl Held {
+    /// Whether only followers are served, because the log has a hole and a complete replica may take over soon. Readers would
+    /// pass over a missing segment without an error, and writers would be checked against a wrong state of producers.
+    pub(super) fn awaits_repair(&self, brokers: &Brokers) -> bool {
+        self.log.doubtful_from().is_some() && self.expects_followers(brokers) && holds(Rule::AwaitRepair)
+    }
+
+    fn expects_followers(&self, brokers: &Brokers) -> bool {
+        let Some(leader) = &self.leader else { return false };
+        leader.lock().expects_followers(brokers.longest_lag_ms(), brokers.now())
     }
 }
 

@@ -21,10 +21,6 @@ use tracing::warn;
 /// own log has records of a transaction whose marker is empty.
 const MOST_COPIES: u32 = 3;
 
-/// A leader whose log is doubtful sends this as its log start offset. Its followers must not give up records, because
-/// it may be unable to send them again, and its log may begin later only because it has lost segments.
-pub(super) const DOUBTFUL_START: Offset = -1;
-
 /// State of a follower between the responses of its leader. The epochs are -1 at first.
 pub(super) struct FollowerMemory {
     /// How often it has begun with an empty log since it was last in sync.
@@ -73,14 +69,15 @@ pub struct Fetched {
 }
 
 impl Fetched {
-    fn is_leader_doubtful(&self) -> bool {
-        self.log_start == DOUBTFUL_START
+    /// See `start_for_followers`.
+    fn may_have_holes(&self) -> bool {
+        self.log_start < 0
     }
 
-    /// Whether offsets are missing between `end` and the first batch.
-    fn has_gap_after(&self, end: Offset) -> bool {
-        let first = batches(&self.records).next();
-        first.is_some_and(|first| first.header.base_offset > end)
+    /// The offset of the first batch, if offsets are missing between `end` and it.
+    fn gap_after(&self, end: Offset) -> Option<Offset> {
+        let first = batches(&self.records).next()?.header.base_offset;
+        (first > end).then_some(first)
     }
 }
 
@@ -104,11 +101,13 @@ impl Partition {
         let mut seen = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
-            if fetched.is_leader_doubtful() {
-                if fetched.has_gap_after(log.end_offset()) && append_spare(log, epoch, now)? {
-                    return Ok(());
-                }
-            } else if self.drop_outdated(held, fetched, now)? {
+            if self.drop_outdated(held, fetched, now)? {
+                return Ok(());
+            }
+            if fetched.may_have_holes()
+                && let Some(next) = fetched.gap_after(log.end_offset())
+                && append_spare(log, Some(next), epoch, now)?
+            {
                 return Ok(());
             }
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
@@ -121,7 +120,7 @@ impl Partition {
             if held.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             }
-            log.advance_log_start(fetched.log_start)
+            log.advance_log_start(leaders_start(fetched.log_start))
         })?;
         if seen {
             self.waiters.wake();
@@ -134,12 +133,19 @@ impl Partition {
     fn drop_outdated(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let (log, epoch) = (&held.log, held.role.leader_epoch);
         let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
+        let start = leaders_start(fetched.log_start);
         // The leader sees no divergence if this log ends exactly where its own begins.
-        if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), fetched.log_start) {
-            may_take_long(|| self.begin_anew(log, epoch, fetched.log_start, now))?;
+        if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
+            may_take_long(|| self.begin_anew(log, epoch, start, now))?;
+        }
+        if fetched.may_have_holes() {
+            return Ok(false);
         }
         if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
-            may_take_long(|| log.truncate_to(log.high_watermark(), now))?;
+            may_take_long(|| {
+                log.keep_spares(log.high_watermark()..log.end_offset());
+                log.truncate_to(log.high_watermark(), now)
+            })?;
             return Ok(true);
         }
         if self.must_copy_anew(held, fetched, now)? {
@@ -147,7 +153,10 @@ impl Partition {
                 "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                 self.topic, self.index
             );
-            may_take_long(|| log.truncate_fully_and_start_at(fetched.log_start, now))?;
+            may_take_long(|| {
+                log.keep_spares(start..log.high_watermark());
+                log.truncate_fully_and_start_at(start, now)
+            })?;
             return Ok(true);
         }
         Ok(false)
@@ -165,7 +174,9 @@ impl Partition {
         let epoch = held.role.leader_epoch;
         let is_first =
             !fetched.records.is_empty() && self.as_follower.end_checked_in.swap(epoch, Ordering::Relaxed) != epoch;
-        log.high_watermark() < end && !held.may_be_elected && (is_behind || (is_first && fetched.has_gap_after(end)))
+        log.high_watermark() < end
+            && !held.may_be_elected
+            && (is_behind || (is_first && fetched.gap_after(end).is_some()))
     }
 
     /// The leader cannot deliver the next batch, so it is taken from a spare segment. Fails with `damage` if there is none.
@@ -176,7 +187,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Standing, Rejection> {
         self.follow(epoch, |Held { log, .. }| {
-            let has_passed = log.doubtful_from().is_none() && append_spare(log, epoch, now)?;
+            let has_passed = log.doubtful_from().is_none() && append_spare(log, None, epoch, now)?;
             has_passed.then_some(()).ok_or(damage)
         })
     }
@@ -184,9 +195,8 @@ impl Partition {
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
     fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let log = &held.log;
-        let is_compacted = log.settings().batches.compacted;
-        // A replica that was away is checked in any case, because the topic may have been compacted until recently.
-        if fetched.records.is_empty() || (held.is_in_isr && !is_compacted) || !holds(Rule::CopyCompacted) {
+        // The topic's config does not matter: it may have been compacted until recently, or be so without this broker knowing.
+        if fetched.records.is_empty() || !holds(Rule::CopyCompacted) {
             return Ok(false);
         }
         if log.log_start() == log.end_offset() {
@@ -194,15 +204,16 @@ impl Partition {
             return Ok(false);
         }
         let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
-        let has_missed = match log.missed_in(&fetched.records, now) {
-            Missed::Nothing => false,
+        let missed = log.missed_in(&fetched.records, now);
+        let has_missed = match missed {
+            Missed::Nothing | Missed::Recent => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
             Missed::Perhaps => copies == 0,
             Missed::Outcome => copies < MOST_COPIES,
         };
-        if has_missed && held.is_in_isr {
+        if held.is_in_isr && (has_missed || (missed == Missed::Recent && copies == 0)) {
             // Compaction removes only records that the whole ISR has. So this broker's metadata is outdated, for example
-            // because its process was suspended.
+            // because its process was suspended. That includes the configs by which it would judge the gap.
             let message = "it is too far behind, and copies the log again once it has left the ISR";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
@@ -217,7 +228,7 @@ impl Partition {
             let own = log.epoch_end_offset(theirs.epoch);
             // The end of the log is the upper limit, because a truncation cannot add records.
             let at = parting(own, theirs).min(log.end_offset());
-            if is_beyond_comparison(log, at, theirs.log_start) {
+            if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
                 return self.begin_anew(log, epoch, at, now);
             }
             log.truncate_to(at, now)
@@ -258,16 +269,11 @@ impl Partition {
         Ok(())
     }
 
-    /// Lets an empty log begin where the leader's does.
-    pub(crate) fn check_start(
-        &self,
-        epoch: LeaderEpoch,
-        leaders_start: Offset,
-        now: Timestamp,
-    ) -> Result<Standing, Rejection> {
+    /// Lets an empty log begin at `start`, where the leader's does.
+    pub(crate) fn check_start(&self, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<Standing, Rejection> {
         self.change(epoch, now, |held| {
-            if self.is_start_unchecked(held) && held.log.log_start() != leaders_start {
-                held.log.truncate_fully_and_start_at(leaders_start, now)?;
+            if self.is_start_unchecked(held) && held.log.log_start() != start {
+                held.log.truncate_fully_and_start_at(start, now)?;
             }
             self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
             Ok(())
@@ -338,6 +344,22 @@ impl Partition {
     }
 }
 
+/// The log start offset in a leader's response to a follower. A doubtful log may begin later only because it has lost
+/// segments, so it names at most its doubtful offset. If it may have holes, it sends that as a negative number, which Kafka's
+/// followers ignore. Ours then give up no records, because they might not get them back.
+pub(super) fn start_for_followers(log: &Log, start: Offset) -> Offset {
+    match log.doubtful_from().filter(|_| holds(Rule::TellDoubt)) {
+        None => start,
+        Some(from) if log.has_lost_records() => -1 - start.min(from),
+        Some(from) => start.min(from),
+    }
+}
+
+/// The reverse of `start_for_followers`.
+fn leaders_start(sent: Offset) -> Offset {
+    if sent < 0 { -1 - sent } else { sent }
+}
+
 /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
 /// with a truncated log must never be elected.
 fn must_wait(held: &Held) -> bool {
@@ -345,15 +367,15 @@ fn must_wait(held: &Held) -> bool {
     held.may_be_elected && log.doubtful_from().is_some_and(|from| from < log.end_offset())
 }
 
-/// Whether a log that is kept up to `end` has uncommitted records, and the leader has deleted all that they could be compared
+/// Whether a log that is kept up to `end` has uncommitted records, and the leader's log begins at `start`, after all that they could be compared
 /// with. They may have diverged, and would leave wrong sequence numbers and open transactions behind.
-fn is_beyond_comparison(log: &Log, end: Offset, leaders_start: Offset) -> bool {
-    end == leaders_start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
+fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
+    end == start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
 }
 
 /// Continues the log from a spare segment. Returns whether it has grown.
-fn append_spare(log: &Log, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
-    let has_grown = may_take_long(|| log.append_spare(epoch, now));
+fn append_spare(log: &Log, until: Option<Offset>, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
+    let has_grown = may_take_long(|| log.append_spare(until, epoch, now));
     flush_if_due(log, now).map(|()| has_grown)
 }
 

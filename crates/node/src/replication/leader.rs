@@ -37,9 +37,18 @@ pub struct Leader {
     followers: Vec<Follower>,
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
-    /// The lowest offset that followers may fetch, with the time of the latest such fetch: see `refuse_below`.
-    floor: Option<(Offset, Uptime)>,
+    /// Set if the leader's log has a hole: see `refuse_below`.
+    floor: Option<Floor>,
     elected_at: Uptime,
+}
+
+/// The lowest offset that followers may fetch, and the fetches from there on.
+#[derive(Debug)]
+struct Floor {
+    offset: Offset,
+    heard: Uptime,
+    /// The highest offset that was fetched, and when that was for the first time.
+    furthest: (Offset, Uptime),
 }
 
 /// What the leader has learned from the fetches of one follower.
@@ -167,24 +176,32 @@ impl Leader {
     /// Refuses fetches below this offset, as long as a follower fetches above it. The leader's log has a hole, so a follower
     /// that is further behind would copy it without these records, and could then be elected.
     pub(crate) fn refuse_below(&mut self, offset: Option<Offset>, now: Uptime) {
-        self.floor = offset.map(|offset| (offset, now));
+        self.floor = offset.map(|offset| Floor {
+            offset,
+            heard: now,
+            furthest: (offset, now),
+        });
     }
 
     /// Whether a follower may fetch from this offset now.
     pub(crate) fn admits(&mut self, offset: Offset, longest_lag_ms: i64, now: impl FnOnce() -> Uptime) -> bool {
-        let Some((floor, heard)) = self.floor else { return true };
+        let Some(floor) = &mut self.floor else { return true };
         let now = now();
-        if offset >= floor {
-            self.floor = Some((floor, now));
-        } else if now - heard > longest_lag_ms {
-            self.floor = None;
+        if offset < floor.offset {
+            return self.floor.take_if(|floor| now - floor.heard > longest_lag_ms).is_some();
         }
-        offset >= floor || self.floor.is_none()
+        floor.heard = now;
+        if offset > floor.furthest.0 {
+            floor.furthest = (offset, now);
+        }
+        true
     }
 
-    /// When this leader epoch began.
-    pub(crate) fn elected_at(&self) -> Uptime {
-        self.elected_at
+    /// Whether complete replicas may still join the ISR: this broker has led only for a short time, or a follower is catching
+    /// up from beyond a hole.
+    pub(crate) fn expects_followers(&self, longest_lag_ms: i64, now: Uptime) -> bool {
+        let since = self.floor.as_ref().map_or(self.elected_at, |floor| floor.furthest.1);
+        now - since < longest_lag_ms
     }
 
     pub(crate) fn follower_count(&self) -> usize {

@@ -10,7 +10,7 @@
 
 use crate::replication::brokers::Brokers;
 use crate::replication::comparing::Comparison;
-use crate::replication::following::{DOUBTFUL_START, FollowerMemory};
+use crate::replication::following::{FollowerMemory, start_for_followers};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::session::FetchPartition;
@@ -346,7 +346,7 @@ impl Partition {
     fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, How), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
-        if !held.role.leads {
+        if !held.role.leads || held.awaits_repair(&self.brokers) {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition",
@@ -371,7 +371,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
-        if !held.role.leads || held.role.leader_epoch != how.leader_epoch {
+        if !held.role.leads || held.role.leader_epoch != how.leader_epoch || held.awaits_repair(&self.brokers) {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition any more",
@@ -459,8 +459,8 @@ impl Partition {
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
         let mut answer = offsets_of(&log);
-        if reading.follower.is_some() && log.doubtful_from().is_some() && holds(Rule::TellDoubt) {
-            answer.log_start_offset = DOUBTFUL_START;
+        if reading.follower.is_some() {
+            answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
         }
         if let Some(diverging) = divergence(&log, wanted)? {
             answer.diverging_epoch = diverging;

@@ -2,6 +2,7 @@
 
 use crate::log::How;
 use crate::log::tests::world::{Known, NOW, World, batch_of};
+use crate::storage::limits::disk_space;
 use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::Offset;
@@ -38,13 +39,21 @@ fn only_intact_and_committed_records_come_from_spares() {
     let mut from_leader = Vec::new();
     while world.log.end_offset() < COUNT {
         let end = world.log.end_offset();
-        if !world.log.append_spare(0, NOW) {
+        if !world.log.append_spare(None, 0, NOW) {
             world.log.append_as_follower(&whole[end as usize], 0, NOW).unwrap();
             from_leader.push(end);
         }
     }
     assert_eq!(from_leader, [7, COMMITTED, COMMITTED + 1]);
     assert_eq!(world.all_batches(), whole);
+}
+
+#[test]
+fn spares_never_fill_the_disk() {
+    let (world, _) = cut_log();
+    let (_, free) = disk_space(&world.log.path()).unwrap();
+    world.log.make_room_for(free, &mut world.log.writer());
+    assert!(!world.names().iter().any(|name| name.ends_with(".spare")));
 }
 
 #[test]

@@ -90,6 +90,7 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
         ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
         ("a gap after a timestamp in the future", 5, -1, &[LEADER], Some(0)),
         ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
+        ("it believes so, and its configs may be old", 5, 0, &[LEADER, OWN], None),
         ("it is no longer compacted", 5, RETENTION_MS, &[LEADER], Some(0)),
     ] {
         let folder = Scratch::make().unwrap();
@@ -237,7 +238,7 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
 
 #[test]
 fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
-    for (case, log_start, kept) in [("complete", 0, 0), ("doubtful", DOUBTFUL_START, 1)] {
+    for (case, log_start, kept) in [("complete", 0, 0), ("with holes", -1, 1)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, true);
         partition.log().advance_high_watermark(1);
@@ -290,4 +291,17 @@ fn returning(folder: &Scratch, is_compacted: bool) -> Partition {
         ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
     });
     partition
+}
+
+#[test]
+fn a_leader_with_holes_still_passes_on_what_was_deleted() {
+    let (own, theirs) = (Scratch::make().unwrap(), Scratch::make().unwrap());
+    let (partition, leader) = (returning(&own, false), doubtful(&theirs).log());
+    let fetched = Fetched {
+        records: record_at(1),
+        high_watermark: 2,
+        log_start: start_for_followers(&leader, 2),
+    };
+    assert!(fetched.may_have_holes());
+    assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
 }
