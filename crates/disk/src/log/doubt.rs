@@ -51,7 +51,7 @@ impl Log {
         );
         may_take_long(|| {
             if self.lost_end().is_none() {
-                self.keep_spares(from..self.high_watermark());
+                self.keep_spares(from);
             }
             self.truncate_to(from, now)
         })?;

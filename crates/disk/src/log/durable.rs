@@ -1,9 +1,9 @@
 //! Everything that a log writes to disk besides records: closed segments, producer snapshots, flushes, and the files of
 //! a clean shutdown.
 
-use crate::log::replica::{Log, Writer, segment_of};
+use crate::log::replica::{Log, Writer, half_done, segment_of};
 use crate::storage::segment::Segment;
-use crate::storage::{folder, producer_snapshot, replace};
+use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, Timestamp};
 use std::io;
@@ -92,7 +92,10 @@ impl Log {
             }
             if let Err(error) = flushed {
                 self.writer().folder_changed |= folder_changed;
-                self.may_have_lost_records();
+                // A file that could not be opened has lost nothing.
+                if !limits::is_out_of_files(&error) {
+                    self.may_have_lost_records();
+                }
                 return Err(error);
             }
             let writer = self.writer();
@@ -168,7 +171,8 @@ impl Log {
         if self.closed.swap(true, Ordering::AcqRel) || self.is_failed() {
             return Ok(());
         }
-        self.guarded(self.close_files(now))
+        // Nobody will try again, so the shutdown must not count as clean after any error.
+        self.guarded(self.close_files(now).map_err(half_done))
     }
 
     fn close_files(&self, now: Timestamp) -> io::Result<()> {

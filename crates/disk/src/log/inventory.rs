@@ -33,6 +33,7 @@ pub struct Inventory {
     pub spares: Vec<Range<Offset>>,
     /// Whether `leader-epoch-checkpoint` exists.
     pub has_epochs: bool,
+    pub has_segment_list: bool,
     /// Whether an earlier start ended before it had checked the open transactions.
     pub is_unchecked: bool,
     /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion
@@ -142,12 +143,13 @@ impl Inventory {
     fn note_other(&mut self, name: String) {
         if name == folder::EPOCHS {
             self.has_epochs = true;
+        } else if name == folder::SEGMENTS {
+            self.has_segment_list = true;
         } else if name == folder::UNCHECKED {
             self.is_unchecked = true;
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
             && name != folder::START
-            && name != folder::SEGMENTS
             && name != "quorum-state"
             && !is_raft_snapshot(&name)
         {

@@ -17,6 +17,7 @@ use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
 use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_start, segment_of};
+use crate::log::segment_list::SegmentList;
 use crate::log::settings::LogSettings;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
@@ -105,7 +106,7 @@ impl Log {
             may_have_holes: false,
             epochs_are_new: false,
             was_unchecked: inventory.is_unchecked,
-            listed: if settings.batches.compacted {
+            listed: if inventory.has_segment_list {
                 segment_list::read(&folder)?
             } else {
                 None
@@ -180,8 +181,8 @@ struct Opening<'a> {
     epochs_are_new: bool,
     /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
     was_unchecked: bool,
-    /// Base offsets of the segments that a compacted log had; `None` if that is unknown.
-    listed: Option<Vec<Offset>>,
+    /// The segments that the log had when it was last compacted; `None` if that is unknown.
+    listed: Option<SegmentList>,
 }
 
 impl Opening<'_> {
@@ -390,13 +391,13 @@ impl Opening<'_> {
     fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
         // After a clean shutdown of Kafka, the list may be outdated.
         let is_from_kafka = self.how.clean && self.how.extent_at_stop.is_none();
-        if !self.how.replicated || is_from_kafka || self.listed.is_none() {
+        if !self.how.replicated || is_from_kafka || self.listed.is_none() || !self.settings.batches.compacted {
             return Ok(());
         }
         let start = self.read_offset(folder::START)?.flatten().unwrap_or(0);
         let flushed = start.max(self.how.log_start)..self.how.recovery_point;
         let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
-        if let Some(missing) = self.listed.iter().flatten().copied().find(is_missing) {
+        if let Some(missing) = self.listed.iter().flat_map(SegmentList::keys).copied().find(is_missing) {
             self.warn(format!("segment {missing} is missing"));
             self.doubt(missing)?;
         }
@@ -405,9 +406,10 @@ impl Opening<'_> {
 
     /// Brings the list of segments of a compacted log up to date.
     fn list_segments(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
-        let bases = segments.iter().map(|segment| &segment.base_offset);
-        if self.settings.batches.compacted && !self.listed.iter().flatten().eq(bases) {
-            segment_list::write(self.folder, segments)?;
+        let list = segment_list::of(segments);
+        let is_current = self.listed.as_ref().map_or(list.len() < 2, |listed| *listed == list);
+        if self.settings.batches.compacted && !is_current {
+            segment_list::write(self.folder, &list)?;
         }
         Ok(())
     }
@@ -619,19 +621,30 @@ impl Opening<'_> {
 
     /// The end offset that a closed segment must at least have if nothing of it is lost.
     fn known_end(&self, closed: &Segment, next: &Segment, has_shrunk: bool) -> io::Result<Offset> {
-        // Compaction leaves gaps between segments. But if bytes are missing, any gap may be where they were.
-        if !self.settings.batches.compacted || has_shrunk {
+        // Compaction leaves gaps between segments, which stay if it is switched off. But if bytes are missing, any gap may be
+        // where they were.
+        let listed = |segment: &Segment| self.listed.as_ref()?.get(&segment.base_offset).copied();
+        let was_compacted = self.settings.batches.compacted || self.are_listed_neighbours(closed, next);
+        if !was_compacted || has_shrunk {
             return Ok(next.base_offset);
         }
         match self.how.extent_at_stop {
             Some(_) => Ok(closed.base_offset),
             // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
             // even if that causes a needless copy.
-            None if closed.size() == 0 || next.base_offset > self.how.recovery_point => Ok(next.base_offset),
+            None if next.base_offset > self.how.recovery_point => Ok(next.base_offset),
+            None if closed.size() == 0 && listed(closed) != Some(true) => Ok(next.base_offset),
             // Without the list, nothing proves that there was no segment in the gap.
             None if self.listed.is_none() && self.how.is_own && !self.how.clean => Ok(next.base_offset),
             None => closed.indexed_end(),
         }
+    }
+
+    /// Whether the list of segments has these two, and none between them.
+    fn are_listed_neighbours(&self, closed: &Segment, next: &Segment) -> bool {
+        let (first, last) = (closed.base_offset, next.base_offset);
+        let between = self.listed.iter().flat_map(|listed| listed.range(first..=last));
+        between.map(|(base, _)| *base).eq([first, last])
     }
 
     /// End offset and latest leader epoch according to the last batch headers. `None` if the file holds anything but

@@ -11,6 +11,7 @@ use crate::storage::replace::remove_if_there;
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
 use bytes::Bytes;
+use ottla_base::record::header::BatchHeader;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
@@ -45,24 +46,39 @@ struct Bookmark {
     next_offset: Offset,
 }
 
+/// How much to take from a spare.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    OneBatch,
+    /// The batches below this offset, up to the first damaged one.
+    Below(Offset),
+    /// All intact batches.
+    All,
+}
+
+/// An intact batch of a spare.
+struct SpareBatch {
+    header: BatchHeader,
+    bytes: Bytes,
+    follows_damage: bool,
+}
+
 /// The offsets of a spare segment, from the two parts of its name `<base offset>.<end offset>.spare`.
 pub(super) fn parse(base: Offset, suffix: &str) -> Option<Range<Offset>> {
     Some(base..suffix.strip_prefix('.')?.strip_suffix(SPARE)?.parse().ok()?)
 }
 
 impl Log {
-    /// Keeps the records with these offsets, which a truncation is about to remove. If that fails, the log is copied without
+    /// Keeps the records from an offset on, which a truncation is about to remove. If that fails, the log is copied without
     /// them.
-    pub fn keep_spares(&self, wanted: Range<Offset>) {
-        let segments = self.segments();
-        for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, wanted.start)) {
-            let end = segments
-                .get(index + 1)
-                .map_or(wanted.end, |next| next.base_offset.min(wanted.end));
-            if end <= wanted.start.max(segment.base_offset) || !holds(Rule::KeepSpares) {
+    pub fn keep_spares(&self, from: Offset) {
+        let (segments, log_end) = (self.segments(), self.end_offset());
+        for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, from)) {
+            let end = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
+            if end <= from.max(segment.base_offset) || !holds(Rule::KeepSpares) {
                 continue;
             }
-            if let Err(error) = self.keep_spare(segment, wanted.start..end) {
+            if let Err(error) = self.keep_spare(segment, from..end) {
                 warn!("{} cannot be kept as a spare: {error}", segment.log_path().display());
             }
         }
@@ -105,20 +121,23 @@ impl Log {
                 spares.stopped_at.take().filter(|at| at.next_offset == end),
             )
         };
+        // A spare of a compacted log may have records that were deleted since, so the leader is asked again at once.
+        let unbounded = if self.settings().batches.compacted {
+            Wanted::OneBatch
+        } else {
+            Wanted::Below(Offset::MAX)
+        };
+        let wanted = until.map_or(unbounded, Wanted::Below);
         files.retain(|offsets| offsets.contains(&end));
-        for file in files {
-            if self.end_offset() > end {
-                break;
-            }
-            let position = bookmark
-                .as_ref()
-                .filter(|at| at.file == file)
-                .map_or(0, |at| at.position);
-            if let Err(error) = self.append_from((&file, position), until, leader_epoch, now) {
-                warn!("{} cannot be used: {error}", self.spare_path(&file).display());
-            }
+        for file in files.iter().take_while(|_| self.end_offset() == end) {
+            let bookmark = bookmark.as_ref().filter(|at| at.file == *file);
+            self.append_from(file, bookmark.map_or(0, |at| at.position), wanted, leader_epoch, now);
         }
         let has_grown = self.end_offset() > end;
+        if has_grown {
+            // The leader has committed records beyond them. Otherwise they would count as an uncommitted end, and be dropped.
+            self.advance_high_watermark(self.end_offset());
+        }
         if has_grown && bookmark.is_none() {
             warn!(
                 "{}: the leader cannot deliver offset {end}, so it is taken from an old segment",
@@ -128,55 +147,66 @@ impl Log {
         has_grown
     }
 
-    /// Appends the batches of one spare that continue the log, up to `until` or the first damaged one. The search begins at
-    /// `position`.
-    fn append_from(
-        &self,
-        (offsets, position): (&Range<Offset>, u64),
-        until: Option<Offset>,
-        leader_epoch: LeaderEpoch,
-        now: Timestamp,
-    ) -> io::Result<()> {
-        let file = File::open(self.spare_path(offsets))?;
-        let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
-        let is_compacted = self.settings().batches.compacted;
-        let mut follows_damage = false;
-        loop {
-            let (position, header) = match scan.advance()? {
-                Scanned::Batch { position, header } => (position, header),
-                Scanned::Broken { .. } if scan.resynchronize()? => {
-                    follows_damage = true;
-                    continue;
-                }
-                Scanned::Broken { .. } | Scanned::End => break,
-            };
-            let (end, may_skip) = (self.end_offset(), is_compacted && !follows_damage);
-            follows_damage = false;
-            if header.next_offset() <= end {
-                continue;
-            }
-            let continues = header.base_offset == end || (may_skip && header.base_offset > end);
-            let is_wanted = header.next_offset() <= offsets.end.min(until.unwrap_or(Offset::MAX));
-            let epochs = self.latest_epoch().unwrap_or(0)..=leader_epoch;
-            let fits = continues && is_wanted && epochs.contains(&header.leader_epoch);
-            let Some(batch) = scan.intact_batch(position, &header)?.filter(|_| fits) else {
-                break;
-            };
-            self.append_as_follower(&Bytes::copy_from_slice(batch), leader_epoch, now)
-                .map_err(|rejection| io::Error::other(rejection.message.to_string()))?;
-            // Otherwise they would count as an uncommitted end, and be dropped again.
-            self.advance_high_watermark(header.next_offset());
-            self.writer().spares.stopped_at = Some(Bookmark {
-                file: offsets.clone(),
-                position: scan.position(),
-                next_offset: header.next_offset(),
-            });
-            // A spare of a compacted log may have records that were deleted since, so the leader is asked again at once.
-            if is_compacted && until.is_none() {
-                break;
-            }
+    pub fn has_spares(&self) -> bool {
+        !self.writer().spares.files.is_empty()
+    }
+
+    /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
+    /// doubtful again from there on.
+    pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {
+        let mut files = self.writer().spares.files.clone();
+        let end = self.end_offset();
+        files.retain(|offsets| offsets.end > end);
+        if files.is_empty() || self.doubtful_from().is_some() {
+            return Ok(());
+        }
+        warn!(
+            "{}: the copy was not finished, so its old segments are used from offset {end} on",
+            self.name
+        );
+        self.doubt(end)?;
+        files.sort_by_key(|offsets| offsets.start);
+        for file in files {
+            self.append_from(&file, 0, Wanted::All, leader_epoch, now);
         }
         Ok(())
+    }
+
+    /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
+    fn append_from(&self, offsets: &Range<Offset>, position: u64, wanted: Wanted, epoch: LeaderEpoch, now: Timestamp) {
+        let append = || -> io::Result<()> {
+            let file = File::open(self.spare_path(offsets))?;
+            let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
+            while let Some(next) = next_intact(&mut scan, self.end_offset())? {
+                if !self.is_continued_by(&next, wanted, epoch) || next.header.next_offset() > offsets.end {
+                    break;
+                }
+                self.append_as_follower(&next.bytes, epoch, now)
+                    .map_err(|rejection| io::Error::other(rejection.message.to_string()))?;
+                self.writer().spares.stopped_at = Some(Bookmark {
+                    file: offsets.clone(),
+                    position: scan.position(),
+                    next_offset: next.header.next_offset(),
+                });
+                if wanted == Wanted::OneBatch {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        if let Err(error) = append() {
+            warn!("{} cannot be used: {error}", self.spare_path(offsets).display());
+        }
+    }
+
+    fn is_continued_by(&self, next: &SpareBatch, wanted: Wanted, leader_epoch: LeaderEpoch) -> bool {
+        let (header, end) = (&next.header, self.end_offset());
+        let may_skip = wanted == Wanted::All || (self.settings().batches.compacted && !next.follows_damage);
+        let is_beyond = matches!(wanted, Wanted::Below(until) if header.next_offset() > until);
+        let epochs = self.latest_epoch().unwrap_or(0)..=leader_epoch;
+        (header.base_offset == end || (may_skip && header.base_offset > end))
+            && !is_beyond
+            && epochs.contains(&header.leader_epoch)
     }
 
     /// Deletes all spares if the disk would be too full after these bytes were appended.
@@ -210,6 +240,38 @@ impl Log {
     fn spare_path(&self, offsets: &Range<Offset>) -> PathBuf {
         let suffix = format!(".{}{SPARE}", offsets.end);
         self.folder.named(&file_name(offsets.start, &suffix))
+    }
+}
+
+/// The next intact batch that has offsets from `from` on.
+fn next_intact(scan: &mut Scan<'_>, from: Offset) -> io::Result<Option<SpareBatch>> {
+    let mut follows_damage = false;
+    loop {
+        let expected = scan.next_offset();
+        let position = match scan.advance()? {
+            Scanned::End => return Ok(None),
+            Scanned::Batch { header, .. } if header.next_offset() <= from => {
+                follows_damage = false;
+                continue;
+            }
+            Scanned::Batch { position, header } => match scan.intact_batch(position, &header)? {
+                Some(bytes) => {
+                    let bytes = Bytes::copy_from_slice(bytes);
+                    return Ok(Some(SpareBatch {
+                        header,
+                        bytes,
+                        follows_damage,
+                    }));
+                }
+                None => position,
+            },
+            Scanned::Broken { position } => position,
+        };
+        follows_damage = true;
+        scan.skip_to(position, expected);
+        if !scan.resynchronize()? {
+            return Ok(None);
+        }
     }
 }
 

@@ -140,7 +140,9 @@ impl Log {
         // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to
         // disappear.
         let (position, end) = found.unwrap_or((last.size(), offset));
-        if self.cleaned_to().is_some_and(|cleaned_to| end < cleaned_to) {
+        // The checkpoint of `cleaned_to` may have been lost, so any closed segment may be compacted.
+        let may_be_compacted = kept < segments.len() && self.settings().batches.compacted;
+        if may_be_compacted || self.cleaned_to().is_some_and(|cleaned_to| end < cleaned_to) {
             // The remaining snapshots may have transactions as open whose markers compaction has removed.
             self.remove_snapshots()?;
         }

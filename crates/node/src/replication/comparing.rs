@@ -13,6 +13,7 @@
 use crate::replication::following::{Diverging, Standing};
 use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::{Held, Partition};
+use ottla_base::blocking::may_take_long;
 use ottla_base::clock::Uptime;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
@@ -192,6 +193,12 @@ impl Partition {
         }
         if held.role.leads || held.role.leader_epoch >= known.leader_epoch {
             return;
+        }
+        if known.isr.len() == 1
+            && held.log.has_spares()
+            && let Err(error) = may_take_long(|| held.log.take_back_spares(known.leader_epoch, self.brokers.date()))
+        {
+            error!("{}-{} cannot use its old segments: {error}", self.topic, self.index);
         }
         if lacks {
             self.doubt_end(&held.log);

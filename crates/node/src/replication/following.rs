@@ -104,7 +104,9 @@ impl Partition {
             if self.drop_outdated(held, fetched, now)? {
                 return Ok(());
             }
+            // In a compacted log most gaps are no holes, and a spare would bring deleted records back.
             if fetched.may_have_holes()
+                && !log.settings().batches.compacted
                 && let Some(next) = fetched.gap_after(log.end_offset())
                 && append_spare(log, Some(next), epoch, now)?
             {
@@ -143,7 +145,7 @@ impl Partition {
         }
         if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
             may_take_long(|| {
-                log.keep_spares(log.high_watermark()..log.end_offset());
+                log.keep_spares(log.high_watermark());
                 log.truncate_to(log.high_watermark(), now)
             })?;
             return Ok(true);
@@ -154,7 +156,7 @@ impl Partition {
                 self.topic, self.index
             );
             may_take_long(|| {
-                log.keep_spares(start..log.high_watermark());
+                log.keep_spares(start);
                 log.truncate_fully_and_start_at(start, now)
             })?;
             return Ok(true);
@@ -199,7 +201,7 @@ impl Partition {
         if fetched.records.is_empty() || !holds(Rule::CopyCompacted) {
             return Ok(false);
         }
-        if log.log_start() == log.end_offset() {
+        if log.log_start() == log.end_offset() && log.ongoing_transactions().is_empty() {
             self.as_follower.copies_begun.fetch_add(1, Ordering::Relaxed);
             return Ok(false);
         }

@@ -546,8 +546,8 @@ fn a_batch_larger_than_the_cleaner_buffer_is_compacted() {
     assert_eq!(world.records().len(), 2);
 }
 
-#[test]
-fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
+/// A log whose old snapshots have a transaction as open that compaction has removed since, together with its marker.
+fn with_outdated_snapshots() -> World {
     let mut world = compacted();
     // Each segment is too large to be merged with another one, so each keeps its snapshot.
     let fill = |world: &World, key: &str| world.put(key, Some(&"v".repeat(600)));
@@ -567,10 +567,24 @@ fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_
         world.roll_and_clean();
         world.now += 2 * world.settings.delete_retention_ms;
     }
+    world
+}
+
+#[test]
+fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
+    let mut world = with_outdated_snapshots();
     let snapshots = world.names().into_iter().filter(|name| name.ends_with(".snapshot"));
     snapshots
         .skip(1)
         .for_each(|name| std::fs::write(world.path(&name), "").unwrap());
     world.crash();
+    assert_eq!(world.log.ongoing_transactions(), []);
+}
+
+#[test]
+fn a_truncation_does_not_reopen_such_a_transaction_even_if_the_checkpoint_of_compaction_was_lost() {
+    let world = with_outdated_snapshots();
+    world.log.set_cleaned_to(None);
+    world.log.truncate_to(4, world.now).unwrap();
     assert_eq!(world.log.ongoing_transactions(), []);
 }

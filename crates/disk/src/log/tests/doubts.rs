@@ -257,6 +257,25 @@ fn offset_gaps_left_by_compaction_do_not_count_as_lost_records() {
 }
 
 #[test]
+fn segments_that_compaction_has_emptied_do_not_count_as_lost_after_a_power_failure() {
+    for is_still_compacted in [true, false] {
+        let mut world = compacted();
+        for _ in 0..60 {
+            world.put("same", Some("a value of some length"));
+        }
+        world.roll_and_clean();
+        assert_eq!(std::fs::read(world.path("00000000000000000000.log")).unwrap(), []);
+        world.set(|settings| settings.batches.compacted = is_still_compacted);
+        let known = Known {
+            replicated: true,
+            ..world.known()
+        };
+        world.reopen(false, known);
+        assert_eq!(world.log.doubtful_from(), None, "{is_still_compacted}");
+    }
+}
+
+#[test]
 fn a_missing_segment_of_a_compacted_log_is_detected() {
     let (mut world, known) = killed_after_compaction();
     for _ in 0..60 {

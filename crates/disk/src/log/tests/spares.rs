@@ -8,7 +8,6 @@ use ottla_base::record::build::BatchSpec;
 use ottla_base::types::Offset;
 
 const COUNT: Offset = 20;
-const COMMITTED: Offset = 18;
 /// Each segment holds this many batches.
 const PER_SEGMENT: Offset = 5;
 
@@ -16,8 +15,9 @@ const PER_SEGMENT: Offset = 5;
 fn cut_log() -> (World, Vec<Bytes>) {
     let batch = batch_of(BatchSpec::default(), &[NOW], 700);
     let mut world = World::with(|settings| settings.segment_bytes = batch.len() as u32 * PER_SEGMENT as u32);
-    (0..COUNT).for_each(|_| drop(world.log.append(&batch, &How::client(0), NOW).unwrap()));
-    world.log.advance_high_watermark(COMMITTED);
+    for _ in 0..COUNT {
+        world.log.append(&batch, &How::client(0), NOW).unwrap();
+    }
     let whole = world.all_batches();
     let segment = world.path("00000000000000000005.log");
     let mut bytes = std::fs::read(&segment).unwrap();
@@ -34,7 +34,7 @@ fn cut_log() -> (World, Vec<Bytes>) {
 }
 
 #[test]
-fn only_intact_and_committed_records_come_from_spares() {
+fn only_intact_records_come_from_spares() {
     let (world, whole) = cut_log();
     let mut from_leader = Vec::new();
     while world.log.end_offset() < COUNT {
@@ -44,7 +44,7 @@ fn only_intact_and_committed_records_come_from_spares() {
             from_leader.push(end);
         }
     }
-    assert_eq!(from_leader, [7, COMMITTED, COMMITTED + 1]);
+    assert_eq!(from_leader, [7]);
     assert_eq!(world.all_batches(), whole);
 }
 
@@ -65,5 +65,14 @@ fn spares_are_deleted_as_the_copy_passes_them() {
         world.log.delete_expired_files(NOW).unwrap();
         left.push(world.names().iter().filter(|name| name.ends_with(".spare")).count());
     }
-    assert_eq!(left, [4, 4, 4, 3, 3, 3, 3, 3, 2, 2, 2, 2, 2, 1, 1, 1, 0, 0, 0]);
+    assert_eq!(left, [4, 4, 4, 3, 3, 3, 3, 3, 2, 2, 2, 2, 2, 1, 1, 1, 1, 1, 0]);
+}
+
+#[test]
+fn a_replica_that_must_lead_before_its_copy_is_done_takes_its_records_back() {
+    let (world, mut whole) = cut_log();
+    world.log.take_back_spares(1, NOW).unwrap();
+    whole.remove(7);
+    assert_eq!(world.all_batches(), whole);
+    assert_eq!(world.log.doubtful_from(), Some(1));
 }

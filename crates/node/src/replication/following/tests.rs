@@ -305,3 +305,28 @@ fn a_leader_with_holes_still_passes_on_what_was_deleted() {
     assert!(fetched.may_have_holes());
     assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
 }
+
+#[test]
+fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    let mut batch = BatchBuilder::new(BatchSpec {
+        base_offset: 1,
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        transactional: true,
+        ..BatchSpec::default()
+    });
+    batch.push(0, Some(b"key"), Some(b"value"), &[]);
+    let log = partition.log();
+    log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    log.advance_log_start(2).unwrap();
+    let fetched = Fetched {
+        records: record_at(5),
+        high_watermark: 6,
+        log_start: 2,
+    };
+    partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
+    assert_eq!(log.ongoing_transactions(), []);
+}
