@@ -3,12 +3,12 @@
 use crate::log::epochs::Epochs;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
-use crate::log::replica::segment_of;
+use crate::log::replica::{Log, Writer, segment_of};
 use crate::log::settings::LogSettings;
-use crate::storage::producer_snapshot;
 use crate::storage::replace::{read_small, remove_if_there};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
+use crate::storage::{folder, producer_snapshot};
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
 use std::collections::BTreeMap;
@@ -44,6 +44,43 @@ pub fn oldest_snapshot(segments: &[Arc<Segment>], untouched: Offset, settings: &
     // that is the active one.
     let index = segment_of(segments, untouched).max(1);
     segments.get(index).map_or(0, |segment| segment.base_offset)
+}
+
+impl Log {
+    /// Lists the producer snapshots. Unlike `Inventory::take` it changes nothing, because in an open log the
+    /// `.deleted`, `.cleaned` and `.swap` files are still in use.
+    pub(crate) fn snapshots(&self) -> io::Result<BTreeMap<Offset, PathBuf>> {
+        let mut snapshots = BTreeMap::new();
+        for entry in std::fs::read_dir(self.folder.path())? {
+            let entry = entry?;
+            if let Some((offset, folder::SNAPSHOT)) = entry.file_name().to_str().and_then(folder::parse_file_name) {
+                snapshots.insert(offset, entry.path());
+            }
+        }
+        Ok(snapshots)
+    }
+
+    /// Rebuilds the state of the producers as it was at `end`, after a truncation.
+    pub(crate) fn reload_producers(&self, writer: &mut Writer, end: Offset, now: Timestamp) -> io::Result<()> {
+        let mut snapshots = self.snapshots()?;
+        for (_, path) in snapshots.split_off(&(end + 1)) {
+            remove_if_there(&path)?;
+        }
+        let mut warnings = Vec::new();
+        let segments = self.segments();
+        let mut load = Load {
+            segments: &segments,
+            until: end,
+            oldest: oldest_snapshot(&segments, end, &self.settings()),
+            now,
+            warnings: &mut warnings,
+        };
+        let (producers, snapshot) = load.producers(&snapshots)?;
+        writer.producers = producers;
+        writer.producers.on_high_watermark(self.high_watermark());
+        writer.last_snapshot = snapshot;
+        Ok(())
+    }
 }
 
 impl Load<'_> {

@@ -16,7 +16,7 @@ use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, Writer, note_start, segment_of};
+use crate::log::replica::{Beginning, Log, LogLocation, note_start, segment_of};
 use crate::log::segment_list::SegmentList;
 use crate::log::settings::LogSettings;
 use crate::log::{recover, segment_list};
@@ -127,41 +127,6 @@ impl Log {
         log.is_end_unproven.store(how.lost_power(), Ordering::Relaxed);
         Ok((log, report))
     }
-
-    /// Lists the producer snapshots. Unlike `Inventory::take` it changes nothing, because in an open log the
-    /// `.deleted`, `.cleaned` and `.swap` files are still in use.
-    pub(crate) fn snapshots(&self) -> io::Result<BTreeMap<Offset, PathBuf>> {
-        let mut snapshots = BTreeMap::new();
-        for entry in std::fs::read_dir(self.folder.path())? {
-            let entry = entry?;
-            if let Some((offset, folder::SNAPSHOT)) = entry.file_name().to_str().and_then(folder::parse_file_name) {
-                snapshots.insert(offset, entry.path());
-            }
-        }
-        Ok(snapshots)
-    }
-
-    /// Rebuilds the state of the producers as it was at `end`, after a truncation.
-    pub(crate) fn reload_producers(&self, writer: &mut Writer, end: Offset, now: Timestamp) -> io::Result<()> {
-        let mut snapshots = self.snapshots()?;
-        for (_, path) in snapshots.split_off(&(end + 1)) {
-            remove_if_there(&path)?;
-        }
-        let mut warnings = Vec::new();
-        let segments = self.segments();
-        let mut load = Load {
-            segments: &segments,
-            until: end,
-            oldest: oldest_snapshot(&segments, end, &self.settings()),
-            now,
-            warnings: &mut warnings,
-        };
-        let (producers, snapshot) = load.producers(&snapshots)?;
-        writer.producers = producers;
-        writer.producers.on_high_watermark(self.high_watermark());
-        writer.last_snapshot = snapshot;
-        Ok(())
-    }
 }
 
 /// State while one log is being opened.
@@ -237,7 +202,7 @@ impl Opening<'_> {
                 if !fresh {
                     // Nothing proves that these records belong to this topic and not to an earlier one of the same
                     // name.
-                    self.doubt_origin()?;
+                    self.store_doubt(self.how.log_start)?;
                     self.warn("partition.metadata was missing or unreadable and is written anew".into());
                 }
                 partition_metadata::write(&path, self.place.topic_id)?;
@@ -318,23 +283,20 @@ impl Opening<'_> {
         self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
     }
 
-    /// Marks the log as doubtful from an offset on. This is stored before any file is repaired, so that a crash during
-    /// the repair does not hide the loss.
+    /// Marks the log as doubtful, because records may be missing or damaged from an offset on.
     fn doubt(&mut self, from: Offset) -> io::Result<()> {
         self.may_have_holes |= self.how.replicated;
+        self.store_doubt(from)
+    }
+
+    /// Stores the doubtful offset. That happens before any file is repaired, so that a crash during the repair does not hide
+    /// the loss.
+    fn store_doubt(&mut self, from: Offset) -> io::Result<()> {
         if !self.how.replicated || self.doubtful.is_some_and(|known| known <= from) {
             return Ok(());
         }
         self.doubtful = Some(from);
         note_doubt(self.folder, from)
-    }
-
-    /// Marks the whole log as doubtful, although nothing seems to be missing in it.
-    fn doubt_origin(&mut self) -> io::Result<()> {
-        let may_have_holes = self.may_have_holes;
-        self.doubt(self.how.log_start)?;
-        self.may_have_holes = may_have_holes;
-        Ok(())
     }
 
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.

@@ -43,6 +43,7 @@ pub(super) struct Comparison {
     end: Offset,
     /// The records below this offset were deleted on purpose.
     start: Offset,
+    /// The records below this offset are known to be committed.
     high_watermark: Offset,
     is_empty: bool,
     /// Whether records are missing or damaged before the end.
@@ -263,7 +264,7 @@ impl Partition {
         };
         // The leader's uncommitted records do not count in its favour.
         let named_end = if is_overruled {
-            end + theirs.end - common_end
+            end.saturating_add(theirs.end - common_end)
         } else {
             end
         };
