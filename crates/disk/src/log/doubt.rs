@@ -50,7 +50,8 @@ impl Log {
             self.name
         );
         may_take_long(|| {
-            if self.lost_end().is_none() {
+            // A log that only lacks its topic id may belong to another topic.
+            if self.lost_end().is_none() && self.has_lost_records() {
                 self.keep_spares(from);
             }
             self.truncate_to(from, now)

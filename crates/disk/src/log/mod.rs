@@ -60,6 +60,7 @@ pub use open::{Damaged, OpenHow, OpenReport};
 pub use read::{LogSlice, ReadError};
 pub use replica::{ActiveProducer, Log, LogLocation};
 pub use settings::LogSettings;
+pub use spares::Undelivered;
 pub use times::TimedOffset;
 pub use verification::{Beginner, Proof};
 pub use voter_mark::VoterMark;

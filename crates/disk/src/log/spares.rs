@@ -46,14 +46,63 @@ struct Bookmark {
     next_offset: Offset,
 }
 
+/// What a leader cannot deliver next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Undelivered {
+    /// Everything below this offset.
+    Below(Offset),
+    /// The batch with this base offset, whose checksum is wrong.
+    Batch(Offset),
+    /// Batches whose headers cannot be read.
+    Unknown,
+}
+
 /// How much to take from a spare.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wanted {
-    OneBatch,
     /// The batches below this offset, up to the first damaged one.
     Below(Offset),
+    /// Only the batch with this base offset.
+    Batch(Offset),
+    /// Only the next batch, unless it belongs to a transaction.
+    NextPlain,
     /// All intact batches.
     All,
+}
+
+impl Wanted {
+    /// `None` if nothing may be taken. In a compacted log, a spare may have deleted records, and aborted ones whose marker the
+    /// leader has removed. So as little as possible is taken, and most gaps are no holes at all.
+    fn of(undelivered: Undelivered, is_compacted: bool) -> Option<Wanted> {
+        match (undelivered, is_compacted) {
+            (Undelivered::Below(next), false) => Some(Wanted::Below(next)),
+            (Undelivered::Batch(_) | Undelivered::Unknown, false) => Some(Wanted::Below(Offset::MAX)),
+            (Undelivered::Below(_), true) => None,
+            (Undelivered::Batch(base), true) => Some(Wanted::Batch(base)),
+            (Undelivered::Unknown, true) => Some(Wanted::NextPlain),
+        }
+    }
+
+    /// The first offset to look for, if the log ends at `end`.
+    fn start(self, end: Offset) -> Offset {
+        if let Wanted::Batch(base) = self {
+            base.max(end)
+        } else {
+            end
+        }
+    }
+
+    /// Whether this batch is wanted as the next one of a log that ends at `end`.
+    fn includes(self, next: &SpareBatch, end: Offset) -> bool {
+        let header = &next.header;
+        header.base_offset >= end
+            && match self {
+                Wanted::Below(until) => header.base_offset == end && header.next_offset() <= until,
+                Wanted::Batch(base) => header.base_offset == base,
+                Wanted::NextPlain => !header.is_transactional() && (header.base_offset == end || !next.follows_damage),
+                Wanted::All => true,
+            }
+    }
 }
 
 /// An intact batch of a spare.
@@ -107,9 +156,12 @@ impl Log {
         Ok(())
     }
 
-    /// Continues a follower's log from a spare, because the leader cannot deliver the next records. `until` is the offset
-    /// from which it can, if that is known. Returns whether the log has grown.
-    pub fn append_spare(&self, until: Option<Offset>, leader_epoch: LeaderEpoch, now: Timestamp) -> bool {
+    /// Continues a follower's log from a spare, because the leader cannot deliver the next records. Returns whether the log
+    /// has grown.
+    pub fn append_spare(&self, undelivered: Undelivered, leader_epoch: LeaderEpoch, now: Timestamp) -> bool {
+        let Some(wanted) = Wanted::of(undelivered, self.settings().batches.compacted) else {
+            return false;
+        };
         let end = self.end_offset();
         let (mut files, bookmark) = {
             let spares = &mut self.writer().spares;
@@ -121,14 +173,7 @@ impl Log {
                 spares.stopped_at.take().filter(|at| at.next_offset == end),
             )
         };
-        // A spare of a compacted log may have records that were deleted since, so the leader is asked again at once.
-        let unbounded = if self.settings().batches.compacted {
-            Wanted::OneBatch
-        } else {
-            Wanted::Below(Offset::MAX)
-        };
-        let wanted = until.map_or(unbounded, Wanted::Below);
-        files.retain(|offsets| offsets.contains(&end));
+        files.retain(|offsets| offsets.contains(&wanted.start(end)));
         for file in files.iter().take_while(|_| self.end_offset() == end) {
             let bookmark = bookmark.as_ref().filter(|at| at.file == *file);
             self.append_from(file, bookmark.map_or(0, |at| at.position), wanted, leader_epoch, now);
@@ -177,8 +222,10 @@ impl Log {
         let append = || -> io::Result<()> {
             let file = File::open(self.spare_path(offsets))?;
             let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
-            while let Some(next) = next_intact(&mut scan, self.end_offset())? {
-                if !self.is_continued_by(&next, wanted, epoch) || next.header.next_offset() > offsets.end {
+            while let Some(next) = next_intact(&mut scan, wanted.start(self.end_offset()))? {
+                let epochs = self.latest_epoch().unwrap_or(-1)..=epoch;
+                let fits = epochs.contains(&next.header.leader_epoch) && next.header.next_offset() <= offsets.end;
+                if !fits || !wanted.includes(&next, self.end_offset()) {
                     break;
                 }
                 self.append_as_follower(&next.bytes, epoch, now)
@@ -188,7 +235,7 @@ impl Log {
                     position: scan.position(),
                     next_offset: next.header.next_offset(),
                 });
-                if wanted == Wanted::OneBatch {
+                if matches!(wanted, Wanted::Batch(_) | Wanted::NextPlain) {
                     break;
                 }
             }
@@ -199,14 +246,9 @@ impl Log {
         }
     }
 
-    fn is_continued_by(&self, next: &SpareBatch, wanted: Wanted, leader_epoch: LeaderEpoch) -> bool {
-        let (header, end) = (&next.header, self.end_offset());
-        let may_skip = wanted == Wanted::All || (self.settings().batches.compacted && !next.follows_damage);
-        let is_beyond = matches!(wanted, Wanted::Below(until) if header.next_offset() > until);
-        let epochs = self.latest_epoch().unwrap_or(0)..=leader_epoch;
-        (header.base_offset == end || (may_skip && header.base_offset > end))
-            && !is_beyond
-            && epochs.contains(&header.leader_epoch)
+    /// Deletes all spares, because the copy is complete. What they have beyond its end is not part of the partition.
+    pub fn drop_spares(&self) {
+        self.remove_spares(&mut self.writer());
     }
 
     /// Deletes all spares if the disk would be too full after these bytes were appended.
@@ -218,8 +260,12 @@ impl Log {
             "{}: the disk is nearly full, so its old segments are not kept any longer",
             self.name
         );
+        self.remove_spares(writer);
+    }
+
+    fn remove_spares(&self, writer: &mut Writer) {
         for offsets in std::mem::take(&mut writer.spares.files) {
-            // If the disk has failed, the append will say so.
+            // If the disk has failed, the next append will say so.
             let _ = remove_if_there(&self.spare_path(&offsets));
         }
     }

@@ -48,6 +48,16 @@ pub enum Meaning {
     Refused(ErrorCode),
 }
 
+impl Meaning {
+    /// The batches in the response.
+    pub fn records(&self) -> &[u8] {
+        match self {
+            Meaning::Append(fetched) => &fetched.records,
+            _ => &[],
+        }
+    }
+}
+
 /// Log start offset and log end offset of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {

@@ -236,8 +236,8 @@ impl Fetcher {
         let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
         let throttle = &self.around.brokers.throttles.follower;
         let done = self.act(key, |partition| match meaning {
-            Meaning::Append(fetched) => {
-                let standing = partition.append_fetched(epoch, &fetched, now)?;
+            Meaning::Append(ref fetched) => {
+                let standing = partition.append_fetched(epoch, fetched, now)?;
                 if throttle.concerns(key.0, key.1) {
                     throttle.copied(fetched.records.len() as u64, self.now());
                 }
@@ -271,7 +271,9 @@ impl Fetcher {
             Meaning::Outdated | Meaning::OutOfRange => partition.standing(epoch),
         });
         let done = done.or_else(|rejection| match rejection.code {
-            ErrorCode::CorruptMessage => self.act(key, |partition| partition.pass_damage(epoch, rejection, now)),
+            ErrorCode::CorruptMessage => self.act(key, |partition| {
+                partition.pass_damage(epoch, meaning.records(), rejection, now)
+            }),
             _ => Err(rejection),
         });
         self.settle(key, epoch, done);

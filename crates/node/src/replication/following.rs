@@ -13,7 +13,7 @@ use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use ottla_disk::log::{Log, Missed};
+use ottla_disk::log::{Log, Missed, Undelivered};
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 use tracing::warn;
 
@@ -104,11 +104,9 @@ impl Partition {
             if self.drop_outdated(held, fetched, now)? {
                 return Ok(());
             }
-            // In a compacted log most gaps are no holes, and a spare would bring deleted records back.
             if fetched.may_have_holes()
-                && !log.settings().batches.compacted
                 && let Some(next) = fetched.gap_after(log.end_offset())
-                && append_spare(log, Some(next), epoch, now)?
+                && append_spare(log, Undelivered::Below(next), epoch, now)?
             {
                 return Ok(());
             }
@@ -181,15 +179,21 @@ impl Partition {
             && (is_behind || (is_first && fetched.gap_after(end).is_some()))
     }
 
-    /// The leader cannot deliver the next batch, so it is taken from a spare segment. Fails with `damage` if there is none.
+    /// The leader cannot deliver the next batch, so it is taken from a spare segment. `records` is what it has sent. Fails
+    /// with `damage` if there is no spare.
     pub(crate) fn pass_damage(
         &self,
         epoch: LeaderEpoch,
+        records: &[u8],
         damage: Rejection,
         now: Timestamp,
     ) -> Result<Standing, Rejection> {
+        let damaged = batches(records).find(|batch| !batch.is_intact());
+        let undelivered = damaged.map_or(Undelivered::Unknown, |batch| {
+            Undelivered::Batch(batch.header.base_offset)
+        });
         self.follow(epoch, |Held { log, .. }| {
-            let has_passed = log.doubtful_from().is_none() && append_spare(log, None, epoch, now)?;
+            let has_passed = log.doubtful_from().is_none() && append_spare(log, undelivered, epoch, now)?;
             has_passed.then_some(()).ok_or(damage)
         })
     }
@@ -376,8 +380,8 @@ fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
 }
 
 /// Continues the log from a spare segment. Returns whether it has grown.
-fn append_spare(log: &Log, until: Option<Offset>, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
-    let has_grown = may_take_long(|| log.append_spare(until, epoch, now));
+fn append_spare(log: &Log, undelivered: Undelivered, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
+    let has_grown = may_take_long(|| log.append_spare(undelivered, epoch, now));
     flush_if_due(log, now).map(|()| has_grown)
 }
 

@@ -218,6 +218,10 @@ impl Partition {
             // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
         }
+        // A follower that is about to take over from a leader of last resort may not have copied anything yet.
+        if held.is_in_isr && !was_in_isr && !self.is_ahead_in(known.leader_epoch) {
+            held.log.drop_spares();
+        }
         // Only other replicas could remove their records because of a wrong log dir.
         held.directory = known
             .directory_of(self.brokers.own)

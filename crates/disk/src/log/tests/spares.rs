@@ -1,7 +1,8 @@
 //! A log that is copied again falls back on its old segments where the leader's log is damaged.
 
-use crate::log::How;
+use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, World, batch_of};
+use crate::log::{How, Undelivered};
 use crate::storage::limits::disk_space;
 use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
@@ -39,7 +40,7 @@ fn only_intact_records_come_from_spares() {
     let mut from_leader = Vec::new();
     while world.log.end_offset() < COUNT {
         let end = world.log.end_offset();
-        if !world.log.append_spare(None, 0, NOW) {
+        if !world.log.append_spare(Undelivered::Unknown, 0, NOW) {
             world.log.append_as_follower(&whole[end as usize], 0, NOW).unwrap();
             from_leader.push(end);
         }
@@ -75,4 +76,25 @@ fn a_replica_that_must_lead_before_its_copy_is_done_takes_its_records_back() {
     whole.remove(7);
     assert_eq!(world.all_batches(), whole);
     assert_eq!(world.log.doubtful_from(), Some(1));
+}
+
+#[test]
+fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_removed() {
+    for (undelivered, expected) in [
+        (Undelivered::Batch(1), vec![1]),
+        (Undelivered::Unknown, vec![]),
+        (Undelivered::Below(2), vec![]),
+    ] {
+        let world = compacted();
+        world
+            .append(&record(spec(7, 0, true), "aborted", Some("value")))
+            .unwrap();
+        world.put("damaged on the leader", Some("value"));
+        world.put("later", Some("value"));
+        world.log.keep_spares(0);
+        world.log.truncate_fully_and_start_at(0, NOW).unwrap();
+        world.log.append_spare(undelivered, 0, NOW);
+        let offsets = Vec::from_iter(world.records().into_iter().map(|(offset, ..)| offset));
+        assert_eq!(offsets, expected, "{undelivered:?}");
+    }
 }

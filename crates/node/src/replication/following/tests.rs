@@ -330,3 +330,23 @@ fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
     partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
     assert_eq!(log.ongoing_transactions(), []);
 }
+
+#[test]
+fn a_replica_that_was_in_sync_takes_nothing_back_from_its_spares() {
+    for (was_in_sync, end) in [(false, 10), (true, 5)] {
+        let folder = Scratch::make().unwrap();
+        let partition = doubtful(&folder);
+        let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
+            leader,
+            leader_epoch,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
+        };
+        partition.follow_metadata(&with(LEADER, 1, &[LEADER]));
+        partition.copy_again(1, 0).unwrap();
+        if was_in_sync {
+            partition.follow_metadata(&with(LEADER, 1, &[LEADER, OWN]));
+        }
+        partition.follow_metadata(&with(OWN, 2, &[OWN]));
+        assert_eq!(partition.log().end_offset(), end, "{was_in_sync}");
+    }
+}
