@@ -101,6 +101,17 @@ pub enum ReadError {
     Io(io::Error),
 }
 
+impl ReadError {
+    /// Whether the records themselves are damaged or cannot be read from the disk, so that another attempt would fail, too.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            ReadError::OutOfRange { .. } => false,
+            ReadError::Corrupt => true,
+            ReadError::Io(error) => error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()),
+        }
+    }
+}
+
 impl From<ReadError> for ErrorCode {
     fn from(error: ReadError) -> ErrorCode {
         match error {

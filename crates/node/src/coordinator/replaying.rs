@@ -72,9 +72,9 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     let mut next = log.log_start();
     while next < end {
         let before = next;
-        match log.read(next, CHUNK_BYTES, true, end) {
-            Ok(slice) => {
-                let bytes = slice.bytes().map_err(|error| error.to_string())?;
+        let read = log.read(next, CHUNK_BYTES, true, end);
+        match read.and_then(|slice| Ok((slice.bytes()?, slice))) {
+            Ok((bytes, slice)) => {
                 // The checksum does not cover offsets. A flipped bit in one must not make the replay skip segments.
                 let limit = slice.next_segment().unwrap_or(end);
                 // Nothing after a damaged batch is used, because its length may be wrong.
@@ -84,7 +84,12 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 }
             }
             Err(ReadError::Corrupt) => {}
-            Err(error) => return Err(format!("{error:?} at offset {next}")),
+            Err(error) => {
+                let why = format!("{error:?} at offset {next}");
+                // After a bad sector, another replica takes over.
+                partition.read_failed(error, next);
+                return Err(why);
+            }
         }
         if next == before {
             if partition.step_aside(before).map_err(|error| error.to_string())? {

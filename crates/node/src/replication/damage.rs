@@ -9,12 +9,16 @@ use crate::replication::partition::{Held, Partition};
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::Offset;
-use ottla_disk::log::Log;
+use ottla_base::types::{ErrorCode, Offset};
+use ottla_disk::log::{Log, ReadError};
 use ottla_schema::file_range::FileRange;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering;
 use tracing::warn;
+
+/// How many bytes are read at a time to check that a range can be read.
+const PIECE: usize = 64 << 10;
 
 impl Partition {
     /// Call this if the log of a leader is damaged at an offset. If another replica is in sync, that one will take over,
@@ -41,9 +45,15 @@ impl Partition {
         Ok(true)
     }
 
-    /// Like `step_aside`, for a fetch that has found damage. If that fails, the next such fetch tries again.
-    pub(super) fn leaves_damaged_log(&self, damaged: Offset) -> bool {
-        holds(Rule::LeaveDamagedLogs) && may_take_long(|| self.step_aside(damaged)).unwrap_or(false)
+    /// The error code for a read that has failed. After damage, this replica steps aside if it can. If that fails, the next
+    /// such read tries again.
+    pub(crate) fn read_failed(&self, error: ReadError, offset: Offset) -> ErrorCode {
+        let steps_aside = || may_take_long(|| self.step_aside(offset)).unwrap_or(false);
+        if error.is_damage() && holds(Rule::LeaveDamagedLogs) && steps_aside() {
+            ErrorCode::NotLeaderOrFollower
+        } else {
+            error.into()
+        }
     }
 
     /// Whether this fetch repeats the previous one, and the committed records in `range` are damaged.
@@ -52,7 +62,7 @@ impl Partition {
         is_repeated
             && self.has_followers_in_sync()
             && self.brokers.may_check_batch()
-            && may_take_long(|| is_beyond_the_file(range) || has_wrong_checksum(log, offset))
+            && may_take_long(|| is_unreadable(range) || has_wrong_checksum(log, offset))
     }
 
     /// Whether this broker leads, and complete replicas may still join the ISR.
@@ -85,13 +95,53 @@ impl Held {
     }
 }
 
-fn is_beyond_the_file(range: &FileRange) -> bool {
-    let about = range.open().and_then(|file| file.metadata());
-    about.is_ok_and(|about| about.len() < range.position + u64::from(range.length))
+/// Whether the file ends too early, or the disk cannot read a part of it.
+fn is_unreadable(range: &FileRange) -> bool {
+    let Ok(file) = range.open() else { return false };
+    let (mut piece, end) = (vec![0; PIECE], range.position + u64::from(range.length));
+    let mut positions = (range.position..end).step_by(PIECE);
+    positions.any(|at| {
+        piece.truncate((end - at) as usize);
+        let read = file.read_exact_at(&mut piece, at);
+        read.is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof || ReadError::Io(error).is_damage())
+    })
 }
 
 fn has_wrong_checksum(log: &Log, offset: Offset) -> bool {
     let slice = log.read(offset, 1, true, log.end_offset()).ok();
     let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
     batches(&bytes).next().is_some_and(|batch| !batch.is_intact())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::clock::ManualClock;
+    use ottla_base::system::Scratch;
+    use ottla_base::types::Uuid;
+    use ottla_decisions::metadata;
+    use ottla_disk::log::LogLocation;
+    use std::sync::Arc;
+
+    const EIO: i32 = 5;
+    const EMFILE: i32 = 24;
+
+    #[test]
+    fn a_leader_steps_aside_after_a_bad_sector_if_another_replica_is_in_sync() {
+        for (errno, isr, steps_aside) in [
+            (EIO, vec![1, 2], true),
+            (EIO, vec![1], false),
+            (EMFILE, vec![1, 2], false),
+        ] {
+            let folder = Scratch::make().unwrap();
+            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+            let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
+            let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
+            let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+            partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], isr));
+            let code = partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
+            assert_eq!(code == ErrorCode::NotLeaderOrFollower, steps_aside, "{errno}");
+            assert_eq!(log.doubtful_from().is_some(), steps_aside, "{errno}");
+        }
+    }
 }

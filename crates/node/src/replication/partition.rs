@@ -26,7 +26,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, Pa
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
 pub use ottla_disk::log::Appended;
-use ottla_disk::log::{How, Log, LogSettings, Proof, TimedOffset};
+use ottla_disk::log::{How, Log, LogSettings, Proof, ReadError, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -427,9 +427,6 @@ impl Partition {
     /// to the ISR.
     pub fn read(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
         let read = self.read_log(reading);
-        if matches!(read, Err(ErrorCode::CorruptMessage)) && self.leaves_damaged_log(reading.wanted.offset) {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
         if reading.follower.is_none() {
             self.traffic.fetched.add(reading.reports.into());
             self.traffic.failed_to_fetch.add(read.is_err().into());
@@ -471,10 +468,11 @@ impl Partition {
             return Ok(answer);
         }
         let upto = offset_upto(&log, reading.upto);
-        let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto)?;
+        let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto);
+        let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
         let is_stuck = |range| self.is_stuck_at_damage(&log, wanted.offset, range);
         if reading.reports && slice.range.as_ref().is_some_and(is_stuck) {
-            return Err(ErrorCode::CorruptMessage);
+            return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
         }
         if reading.upto == Upto::LastStableOffset {
             // A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop

@@ -129,6 +129,7 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     if lease.replica.awaits_repair(&log) {
         return Ok(Attempt::Nothing);
     }
+    let failed = |error| lease.replica.read_failed(error, wanted.start);
     let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
         Ok(slice) => slice,
         Err(ReadError::OutOfRange { log_start, .. }) if wanted.start < log_start => {
@@ -137,9 +138,9 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
         }
         // The offsets of the group were set beyond the end of the log.
         Err(ReadError::OutOfRange { .. }) => return Ok(Attempt::Nothing),
-        Err(error) => return Err(ErrorCode::from(error).into()),
+        Err(error) => return Err(failed(error).into()),
     };
-    let headers = slice.headers_before(wanted.end).map_err(ErrorCode::from)?;
+    let headers = slice.headers_before(wanted.end).map_err(failed)?;
     let Some(range) = slice.range.as_ref().filter(|_| !headers.is_empty()) else {
         return Ok(Attempt::Nothing);
     };
