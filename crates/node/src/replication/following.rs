@@ -21,10 +21,16 @@ use tracing::warn;
 /// own log has records of a transaction whose marker is empty.
 const MOST_COPIES: u32 = 3;
 
+/// How often an eligible replica refuses a gap before it accepts it. The pauses in between add up to some seconds, which is
+/// enough for its metadata to catch up.
+const MOST_REFUSALS: u32 = 10;
+
 /// State of a follower between the responses of its leader. The epochs are -1 at first.
 pub(super) struct FollowerMemory {
     /// How often it has begun with an empty log since it was last in sync.
     pub copies_begun: AtomicU32,
+    /// How often it has refused a gap since it was last in sync.
+    pub gaps_refused: AtomicU32,
     /// The leader epoch in which it has last compared the start of its empty log with the leader's.
     start_checked_in: AtomicI32,
     /// The leader epoch in which it has last checked that the fetched records continue its log without a gap.
@@ -37,6 +43,7 @@ impl FollowerMemory {
     pub fn new() -> FollowerMemory {
         FollowerMemory {
             copies_begun: AtomicU32::new(0),
+            gaps_refused: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
             end_checked_in: AtomicI32::new(-1),
             ahead_in: AtomicI32::new(-1),
@@ -217,13 +224,15 @@ impl Partition {
             Missed::Perhaps => copies == 0,
             Missed::Outcome => copies < MOST_COPIES,
         };
-        if held.is_in_isr && (has_missed || (missed == Missed::Recent && copies == 0)) {
-            // Compaction removes only records that the whole ISR has. So this broker's metadata is outdated, for example
-            // because its process was suspended. That includes the configs by which it would judge the gap.
-            let message = "it is too far behind, and copies the log again once it has left the ISR";
+        let is_unexpected = held.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));
+        let may_refuse = || self.as_follower.gaps_refused.fetch_add(1, Ordering::Relaxed) < MOST_REFUSALS;
+        if is_unexpected && (held.is_in_isr || may_refuse()) {
+            // Compaction removes only records that all electable replicas have. So this broker's metadata is outdated, for
+            // example because its process was suspended. That includes the configs by which it would judge the gap.
+            let message = "it is too far behind, and copies the log again once it cannot be elected";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
-        // An eligible replica stays eligible until it is in sync, so it can neither wait nor give up its records.
+        // An eligible replica stays eligible until it is in sync, so it can neither wait for good nor give up its records.
         Ok(has_missed && !held.may_be_elected)
     }
 

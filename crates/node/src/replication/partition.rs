@@ -217,6 +217,7 @@ impl Partition {
         if held.is_in_isr != was_in_isr {
             // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
+            self.as_follower.gaps_refused.store(0, Ordering::Relaxed);
         }
         // A follower that is about to take over from a leader of last resort may not have copied anything yet.
         if held.is_in_isr && !was_in_isr && !self.is_ahead_in(known.leader_epoch) {

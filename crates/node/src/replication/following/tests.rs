@@ -350,3 +350,22 @@ fn a_replica_that_was_in_sync_takes_nothing_back_from_its_spares() {
         assert_eq!(partition.log().end_offset(), end, "{was_in_sync}");
     }
 }
+
+#[test]
+fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        eligible_leaders: vec![OWN],
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    let fetched = Fetched {
+        records: record_at(5),
+        high_watermark: 6,
+        log_start: 0,
+    };
+    let accepted_at = (0..100).find(|_| partition.append_fetched(1, &fetched, Timestamp::MAX).is_ok());
+    assert_eq!(accepted_at, Some(MOST_REFUSALS));
+}
