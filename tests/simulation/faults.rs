@@ -477,7 +477,7 @@ impl Faults {
         }
     }
 
-    /// Lets some attempts of a broker to open a file fail. What it has left half done may show only at its next start.
+    /// Lets some attempts of a broker to open a file fail. Half-done changes may show only at its next start.
     /// It may be unable to note that it has lost nothing, so this counts as a failure of its disks.
     async fn run_short_of_files(&self, node: HostId) {
         self.history.note(format_args!("{node} is short of file descriptors"));

@@ -171,7 +171,7 @@ impl Log {
         if self.closed.swap(true, Ordering::AcqRel) || self.is_failed() {
             return Ok(());
         }
-        // Nobody will try again, so the shutdown must not count as clean after any error.
+        // This is not repeated, so after any error the shutdown must not count as clean.
         self.guarded(self.close_files(now).map_err(half_done))
     }
 

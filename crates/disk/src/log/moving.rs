@@ -234,7 +234,8 @@ impl LogDirs {
     /// Flushes the new log, then deletes the old one.
     pub fn finish_move(&self, moving: &Move, now: Timestamp) -> Result<(), Rejection> {
         let copy = &moving.copy;
-        copy.log.flush(copy.log.end_offset(), now)?;
+        // Above the stored recovery point, the gaps of a compacted log would count as losses, and the old log would be used.
+        copy.log.flush_for_good(copy.log.end_offset(), now)?;
         copy.log.guarded(replace::sync_folder(copy.dir.path()))?;
         // The old log may still be read, so its files are removed later.
         let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);

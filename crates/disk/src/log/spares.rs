@@ -46,7 +46,7 @@ struct Bookmark {
     next_offset: Offset,
 }
 
-/// What a leader cannot deliver next.
+/// The records that a leader cannot deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undelivered {
     /// Everything below this offset.
@@ -246,7 +246,7 @@ impl Log {
         }
     }
 
-    /// Deletes all spares, because the copy is complete. What they have beyond its end is not part of the partition.
+    /// Deletes all spares, because the copy is complete. Their records beyond its end are not part of the partition.
     pub fn drop_spares(&self) {
         self.remove_spares(&mut self.writer());
     }

@@ -999,6 +999,20 @@ fn a_log_is_deleted_even_if_its_copy_cannot_be() {
 }
 
 #[test]
+fn a_log_that_has_moved_is_known_to_be_flushed_after_a_crash() {
+    let broker = Broker::start();
+    broker.create(0);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.append_as_follower(&transactional(7, 0, 0), 0, NOW).unwrap();
+    drop(log);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    let end = broker.finish_move().end_offset();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().recovery_point(), end);
+}
+
+#[test]
 fn a_move_does_not_end_the_check_for_lost_transaction_markers() {
     let broker = Broker::start();
     broker.create(0);
