@@ -288,8 +288,8 @@ impl Cluster {
             // On a single node, unflushed records have no other copy.
             for partition in all_partitions() {
                 let folders = log_dirs::folders_of(node, &partition.to_string());
-                // The copy of a log that moves counts only once its final name is flushed.
-                let counts = |folder: &&PathBuf| folders.len() == 1 || disk::has_flushed_name(folder);
+                // A folder counts only once its name is flushed. For the copy of a log that moves, that is its final name.
+                let counts = |folder: &&PathBuf| disk::has_flushed_name(folder);
                 let ends = folders.iter().filter(counts).map(|folder| flushed_end(folder));
                 let end = ends.max().unwrap_or(0);
                 self.history.note(format_args!("{partition} was flushed up to {end}"));

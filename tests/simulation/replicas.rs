@@ -159,7 +159,12 @@ fn difference(one: &Content, other: &Content, is_compacted: bool) -> Option<Stri
 /// The offset below which a power failure cannot lose records of the log in this folder.
 pub fn flushed_end(folder: &Path) -> i64 {
     let mut end = 0;
-    for (name, flushed) in disk::flushed_files(folder).unwrap_or_default() {
+    let mut files = disk::flushed_files(folder).unwrap_or_default();
+    // A segment whose name is not flushed may be lost, too, and the log then ends before it.
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        files.entry(entry.file_name()).or_default();
+    }
+    for (name, flushed) in files {
         let path = folder.join(&name);
         if path.extension().is_none_or(|kind| kind != "log") {
             continue;
