@@ -114,6 +114,8 @@ impl Log {
         };
         opening.note_strange(&inventory);
         opening.confirm_log_start(&inventory)?;
+        // As in an open log. Otherwise old damage among deleted records would end a log that has lost its recovery point.
+        opening.how.recovery_point = opening.how.recovery_point.max(opening.how.log_start);
         opening.recall_doubt()?;
         opening.identity(inventory.segments.is_empty())?;
         opening.look_for_added_bytes(&inventory)?;

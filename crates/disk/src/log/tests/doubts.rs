@@ -176,6 +176,18 @@ fn an_unreplicated_log_ends_before_a_page_that_was_never_flushed() {
 }
 
 #[test]
+fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_lost() {
+    let mut stopped = stopped(true, false);
+    lose_page(&stopped.logs()[0], 1);
+    let known = Known {
+        log_start: COUNT - 5,
+        ..Known::flushed_to(0, COUNT)
+    };
+    stopped.world.reopen(false, known);
+    assert_eq!(stopped.world.log.end_offset(), COUNT);
+}
+
+#[test]
 fn an_unreplicated_log_ends_at_the_unflushed_end_of_a_closed_segment() {
     for (case, halves_left, is_shorter) in [
         ("its last batch is empty", 0, false),

@@ -40,6 +40,7 @@ pub fn unverified() -> How {
 pub struct Known {
     pub recovery_point: Offset,
     pub high_watermark: Offset,
+    pub log_start: Offset,
     pub replicated: bool,
     pub extent_at_stop: Option<Extent>,
 }
@@ -50,6 +51,7 @@ impl Known {
         Known {
             recovery_point,
             high_watermark,
+            log_start: 0,
             replicated: false,
             extent_at_stop: None,
         }
@@ -162,7 +164,7 @@ impl World {
         let how = OpenHow {
             clean,
             recovery_point: known.recovery_point,
-            log_start: 0,
+            log_start: known.log_start,
             high_watermark: known.high_watermark,
             replicated: known.replicated,
             extent_at_stop: known.extent_at_stop,
