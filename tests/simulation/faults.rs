@@ -162,7 +162,7 @@ impl Faults {
             Kind::ChangedVoters => self.change_voters().await,
             Kind::RivalCandidate => self.rival_candidate().await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
-            Kind::ShortOfFiles => self.run_short_of_files(self.weak).await,
+            Kind::ShortOfFiles => self.run_short_of_files(any(brokers())).await,
             Kind::FailedDir => self.fail_dir(self.weak).await.expect("the folders of a log dir"),
             Kind::ChangedDisk => self.change_disk(self.weak).await.expect("the folders of a log dir"),
         }
@@ -478,7 +478,6 @@ impl Faults {
     }
 
     /// Lets some attempts of a broker to open a file fail. Half-done changes may show only at its next start.
-    /// It may be unable to note that it has lost nothing, so this counts as a failure of its disks.
     async fn run_short_of_files(&self, node: HostId) {
         self.history.note(format_args!("{node} is short of file descriptors"));
         disk::run_short_of_files(node, true);

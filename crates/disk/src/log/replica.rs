@@ -708,7 +708,7 @@ impl Log {
             if !limits::is_out_of_files(&error) {
                 // Only the first error says something about the disk; later ones follow from it.
                 self.failure.get_or_init(|| {
-                    if error.kind() != io::ErrorKind::StorageFull {
+                    if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
                         self.may_have_lost_records();
                     }
                     why.clone()
@@ -758,10 +758,14 @@ pub(crate) fn note_start(folder: &Folder, start: Offset) -> io::Result<()> {
     replace::replace(&folder.named(folder::START), start.to_string().as_bytes(), false)
 }
 
-/// Wraps an error in the middle of a step that cannot be repeated. It loses its kind, so that running out of file
-/// descriptors takes the log offline here.
+/// Wraps an error in the middle of a step that cannot be repeated. Running out of file descriptors then counts like a
+/// full disk: it takes the log offline, but nothing that was written is lost.
 pub(crate) fn half_done(error: io::Error) -> io::Error {
-    io::Error::other(error.to_string())
+    if limits::is_out_of_files(&error) {
+        io::Error::new(io::ErrorKind::QuotaExceeded, error.to_string())
+    } else {
+        error
+    }
 }
 
 fn active(id: ProducerId, producer: &Producer) -> ActiveProducer {

@@ -1,6 +1,7 @@
 //! Tests of log dirs: shutdown and start, stray folders, moves, and dirs that fail.
 
 use crate::log::dirs::Choice;
+use crate::log::replica::half_done;
 use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, transactional, unverified};
 use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
@@ -879,15 +880,22 @@ fn an_unfinished_copy_of_a_lost_log_is_kept_as_a_stray_folder() {
 }
 
 #[test]
-fn a_stop_with_a_full_disk_loses_nothing() {
+fn a_stop_with_a_full_disk_or_without_file_descriptors_loses_nothing() {
+    let full = || std::io::Error::from(std::io::ErrorKind::StorageFull);
+    let out_of_files = std::io::Error::from_raw_os_error(24);
+    for error in [full(), half_done(full()), half_done(out_of_files)] {
+        expect_no_loss_after(error);
+    }
+}
+
+fn expect_no_loss_after(error: std::io::Error) {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 5);
     let id = Uuid([9; 16]);
     broker.dirs.begin(id);
     let log = broker.dirs.get("t", 0).unwrap();
-    log.guarded(Err::<(), _>(std::io::ErrorKind::StorageFull.into()))
-        .unwrap_err();
+    log.guarded(Err::<(), _>(error)).unwrap_err();
     log.flush(5, NOW).unwrap_err();
     drop(log);
     assert_eq!(broker.dirs.close_clean(20, 2, NOW).len(), 1);
