@@ -61,7 +61,7 @@ impl Calls {
     }
 
     /// Ends a request, unless it has ended before. It counts as failed until `reset` is called, so that no unexpected
-    /// response can cause retries without a delay.
+    /// response can cause a loop of retries without a delay. Only the first retry of a fetch has none.
     pub fn end(&mut self, id: CallId, now: Uptime, retry_backoff_ms: i64) -> Option<Call> {
         let position = self.in_flight.iter().position(|call| call.id == id)?;
         let call = self.in_flight.remove(position);

@@ -61,6 +61,16 @@ pub fn part(bytes: Bytes, position: i64, change: impl FnOnce(&mut PartitionSnaps
 }
 
 #[test]
+fn only_the_first_retry_of_a_fetch_has_no_delay() {
+    let mut node = broker();
+    node.fail(2, Failure::Refused);
+    node.fail(1, Failure::Refused);
+    assert!(node.take_sent(2).is_none());
+    node.sleep(40);
+    node.take_fetch(2);
+}
+
+#[test]
 fn an_observer_asks_the_servers_in_turn_until_one_names_the_leader() {
     let mut node = broker();
     node.fail(2, Failure::Refused);
