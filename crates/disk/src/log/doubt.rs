@@ -52,9 +52,10 @@ impl Log {
         may_take_long(|| {
             // A log that only lacks its topic id may belong to another topic.
             if self.lost_end().is_none() && self.has_lost_records() {
-                self.keep_spares(from);
+                self.truncate_to_copy(from, now)
+            } else {
+                self.truncate_to(from, now)
             }
-            self.truncate_to(from, now)
         })?;
         self.guarded(self.trust_all())
     }

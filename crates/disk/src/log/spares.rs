@@ -11,7 +11,9 @@ use crate::storage::replace::remove_if_there;
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
 use bytes::Bytes;
+use ottla_base::blocking::may_take_long;
 use ottla_base::record::header::BatchHeader;
+use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
@@ -118,9 +120,20 @@ pub(super) fn parse(base: Offset, suffix: &str) -> Option<Range<Offset>> {
 }
 
 impl Log {
-    /// Keeps the records from an offset on, which a truncation is about to remove. If that fails, the log is copied without
-    /// them.
-    pub fn keep_spares(&self, from: Offset) {
+    /// Like `truncate_to`, for records that will be fetched again. They are kept as spares.
+    pub fn truncate_to_copy(&self, from: Offset, now: Timestamp) -> Result<(), Rejection> {
+        self.keep_spares(from);
+        self.truncate_to(from, now)
+    }
+
+    /// Like `truncate_fully_and_start_at`, for a log that will be fetched again. Its records are kept as spares.
+    pub fn truncate_fully_to_copy(&self, start: Offset, now: Timestamp) -> Result<(), Rejection> {
+        self.keep_spares(start);
+        self.truncate_fully_and_start_at(start, now)
+    }
+
+    /// If a spare cannot be made, the log is copied without it.
+    fn keep_spares(&self, from: Offset) {
         let (segments, log_end) = (self.segments(), self.end_offset());
         for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, from)) {
             let end = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
@@ -192,10 +205,6 @@ impl Log {
         has_grown
     }
 
-    pub fn has_spares(&self) -> bool {
-        !self.writer().spares.files.is_empty()
-    }
-
     /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
     /// doubtful again from there on.
     pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {
@@ -209,17 +218,20 @@ impl Log {
             "{}: the copy was not finished, so its old segments are used from offset {end} on",
             self.name
         );
-        self.doubt(end)?;
         files.sort_by_key(|offsets| offsets.start);
-        for file in files {
-            self.append_from(&file, 0, Wanted::All, leader_epoch, now);
-        }
-        Ok(())
+        may_take_long(|| {
+            self.doubt(end)?;
+            for file in files {
+                self.append_from(&file, 0, Wanted::All, leader_epoch, now);
+            }
+            Ok(())
+        })
     }
 
     /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
     fn append_from(&self, offsets: &Range<Offset>, position: u64, wanted: Wanted, epoch: LeaderEpoch, now: Timestamp) {
         let append = || -> io::Result<()> {
+            crash_point::before_opening()?;
             let file = File::open(self.spare_path(offsets))?;
             let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
             while let Some(next) = next_intact(&mut scan, wanted.start(self.end_offset()))? {
@@ -322,6 +334,7 @@ fn next_intact(scan: &mut Scan<'_>, from: Offset) -> io::Result<Option<SpareBatc
 }
 
 fn copy_part(from: &Path, bytes: Range<u64>, to: &Path) -> io::Result<()> {
+    crash_point::before_opening()?;
     let mut source = File::open(from)?;
     source.seek(SeekFrom::Start(bytes.start))?;
     let mut part = source.take(bytes.end.saturating_sub(bytes.start));

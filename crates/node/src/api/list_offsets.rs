@@ -135,8 +135,8 @@ impl Asker {
             Err(ErrorCode::NotLeaderOrFollower) if self.any_replica => {}
             checked => drop(checked?),
         }
-        if self.upto != Upto::LogEnd && partition.awaits_repair(&partition.log()) {
-            return Err(ErrorCode::NotLeaderOrFollower);
+        if self.upto != Upto::LogEnd {
+            partition.log_for_clients()?;
         }
         match self.at(partition, wanted.timestamp).await {
             Err(ErrorCode::OffsetNotAvailable) if self.version < FIRST_TO_KNOW_UNAVAILABLE => {

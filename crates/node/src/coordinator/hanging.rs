@@ -221,16 +221,16 @@ impl Hanging {
             let leads_soon = known.is_some_and(|known| known.leader == node || may_lead(known));
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
-        if partition.awaits_repair(&partition.log()) {
+        let Ok(log) = partition.log_for_clients() else {
             // Another replica may have the marker, and records of the producer's next transaction after it.
             return Look::TooEarly;
-        }
+        };
         let is_alone = |known: &metadata::Partition| known.replicas.len() == 1;
         let coordinators = image.topic(self.transactions.topic());
         let has_one_clock = known.is_some_and(|known| is_alone(known))
             && coordinators.is_some_and(|topic| topic.partitions().iter().all(|known| is_alone(known)));
-        let settings = partition.log().settings();
-        let first = partition.log().header_at(open.first_offset);
+        let settings = log.settings();
+        let first = log.header_at(open.first_offset);
         let unended = Unended {
             producer: Producer {
                 id: producer.producer_id,

@@ -64,10 +64,9 @@ pub fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() 
 
 /// Passes all events in a partition to `apply`, with their offsets.
 fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event<'_, R>)) -> Result<(), String> {
-    let log = partition.log();
-    if partition.awaits_repair(&log) {
+    let Ok(log) = partition.log_for_clients() else {
         return Err("its log lacks records, so it waits for the other replicas".into());
-    }
+    };
     let end = log.end_offset();
     let mut next = log.log_start();
     while next < end {

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::Notify;
 
-/// Pause between two checks of batches that were fetched twice. Many consumers of one partition often repeat each other's
-/// fetches, and each check reads a batch.
+/// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
+/// repeat each other's fetches, and each check reads the records.
 const CHECK_PAUSE_MS: i64 = 100;
 
 /// Shared state of all partitions on this broker.
@@ -75,10 +75,10 @@ impl Brokers {
         self.longest_lag_ms.store(milliseconds, Ordering::Relaxed);
     }
 
-    /// Whether a fetch may verify the checksum of a batch now.
-    pub(crate) fn may_check_batch(&self) -> bool {
-        let now = self.now().0;
-        let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS);
+    /// Whether a fetch may check this many bytes for damage now.
+    pub(crate) fn may_check(&self, bytes: u32) -> bool {
+        let (now, mebibytes) = (self.now().0, i64::from(bytes.div_ceil(1 << 20)));
+        let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS * mebibytes);
         self.next_check
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)
             .is_ok()

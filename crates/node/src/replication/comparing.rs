@@ -10,10 +10,9 @@
 //! end of its log, and a follower that has it names the leader's last epoch in its next fetch (`answer_comparison`).
 //! Kafka's followers ignore that, and count only if their last epoch is the leader's.
 
-use crate::replication::following::{Diverging, Standing};
+use crate::replication::following::{Diverging, Standing, as_negative, from_negative};
 use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::{Held, Partition};
-use ottla_base::blocking::may_take_long;
 use ottla_base::clock::Uptime;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
@@ -111,8 +110,8 @@ impl Comparison {
             report.better = Some(fetch);
         }
         if report.better.is_none() || (has_all && has_more) {
-            let own_epoch = epoch_in_log_start(fetch.log_start).filter(is_valid);
-            report.end = Some((own_epoch.unwrap_or(epoch), fetch.offset));
+            let own_epoch = from_negative(fetch.log_start).and_then(|own| own.try_into().ok());
+            report.end = Some((own_epoch.filter(is_valid).unwrap_or(epoch), fetch.offset));
         }
     }
 
@@ -167,17 +166,6 @@ impl Comparison {
     }
 }
 
-/// A follower's answer names the leader's epoch as its last one, so its real last epoch needs another field. It takes the
-/// place of the log start offset, as a negative number, which no real log start offset is.
-fn epoch_as_log_start(epoch: LeaderEpoch) -> Offset {
-    -1 - i64::from(epoch)
-}
-
-/// The reverse of `epoch_as_log_start`. A real log start offset gives a negative epoch.
-fn epoch_in_log_start(log_start: Offset) -> Option<LeaderEpoch> {
-    LeaderEpoch::try_from((-1_i64).checked_sub(log_start)?).ok()
-}
-
 impl Partition {
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
@@ -196,8 +184,7 @@ impl Partition {
             return;
         }
         if known.isr.len() == 1
-            && held.log.has_spares()
-            && let Err(error) = may_take_long(|| held.log.take_back_spares(known.leader_epoch, self.brokers.date()))
+            && let Err(error) = held.log.take_back_spares(known.leader_epoch, self.brokers.date())
         {
             error!("{}-{} cannot use its old segments: {error}", self.topic, self.index);
         }
@@ -276,7 +263,8 @@ impl Partition {
         Ok(Standing {
             end: named_end,
             last_epoch: if has_all { theirs.epoch } else { own_epoch },
-            log_start: epoch_as_log_start(own_epoch),
+            // `last_epoch` may be the leader's, so the real one needs another field.
+            log_start: as_negative(own_epoch.into()),
             is_to_be_cut: false,
             is_start_unchecked: false,
             ..standing
@@ -415,7 +403,7 @@ mod tests {
             id,
             broker_epoch: 1,
             offset,
-            log_start: epoch_as_log_start(own_epoch),
+            log_start: as_negative(own_epoch.into()),
         };
         (0..FETCHES).for_each(|_| comparison.note(named, fetch, Uptime(now)));
     }

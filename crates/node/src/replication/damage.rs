@@ -14,6 +14,7 @@ use ottla_disk::log::{Log, ReadError};
 use ottla_schema::file_range::FileRange;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tracing::warn;
 
@@ -61,7 +62,7 @@ impl Partition {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.swap(offset, Ordering::Relaxed) == offset;
         is_repeated
             && self.has_followers_in_sync()
-            && self.brokers.may_check_batch()
+            && self.brokers.may_check(range.length)
             && may_take_long(|| is_unreadable(range) || has_wrong_checksum(log, offset))
     }
 
@@ -70,9 +71,14 @@ impl Partition {
         self.held().expects_followers(&self.brokers)
     }
 
-    /// Whether readers of this log have to wait: see `Held::awaits_repair`. A complete log needs no lock for that.
-    pub(crate) fn awaits_repair(&self, log: &Log) -> bool {
-        log.doubtful_from().is_some() && self.held().awaits_repair(&self.brokers)
+    /// The log, for every reader that is not a follower. Fails while it has a hole and a complete replica may take over soon,
+    /// because a reader would pass over a missing segment without an error.
+    pub(crate) fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
+        let held = self.held();
+        if held.awaits_repair(&self.brokers) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(held.log.clone())
     }
 
     fn has_followers_in_sync(&self) -> bool {
@@ -83,9 +89,12 @@ impl Partition {
 }
 
 impl Held {
-    /// Whether only followers are served, because the log has a hole and a complete replica may take over soon. Readers would
-    /// pass over a missing segment without an error, and writers would be checked against a wrong state of producers.
-    pub(super) fn awaits_repair(&self, brokers: &Brokers) -> bool {
+    /// Whether this replica may append. With a hole in the log, batches would be checked against a wrong state of producers.
+    pub(super) fn accepts_writes(&self, brokers: &Brokers) -> bool {
+        self.role.leads && !self.awaits_repair(brokers)
+    }
+
+    fn awaits_repair(&self, brokers: &Brokers) -> bool {
         self.log.doubtful_from().is_some() && self.expects_followers(brokers) && holds(Rule::AwaitRepair)
     }
 
@@ -121,7 +130,6 @@ mod tests {
     use ottla_base::types::Uuid;
     use ottla_decisions::metadata;
     use ottla_disk::log::LogLocation;
-    use std::sync::Arc;
 
     const EIO: i32 = 5;
     const EMFILE: i32 = 24;

@@ -149,10 +149,7 @@ impl Partition {
             return Ok(false);
         }
         if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
-            may_take_long(|| {
-                log.keep_spares(log.high_watermark());
-                log.truncate_to(log.high_watermark(), now)
-            })?;
+            may_take_long(|| log.truncate_to_copy(log.high_watermark(), now))?;
             return Ok(true);
         }
         if self.must_copy_anew(held, fetched, now)? {
@@ -160,10 +157,7 @@ impl Partition {
                 "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                 self.topic, self.index
             );
-            may_take_long(|| {
-                log.keep_spares(start);
-                log.truncate_fully_and_start_at(start, now)
-            })?;
+            may_take_long(|| log.truncate_fully_to_copy(start, now))?;
             return Ok(true);
         }
         Ok(false)
@@ -365,14 +359,24 @@ impl Partition {
 pub(super) fn start_for_followers(log: &Log, start: Offset) -> Offset {
     match log.doubtful_from().filter(|_| holds(Rule::TellDoubt)) {
         None => start,
-        Some(from) if log.has_lost_records() => -1 - start.min(from),
+        Some(from) if log.has_lost_records() => as_negative(start.min(from)),
         Some(from) => start.min(from),
     }
 }
 
 /// The reverse of `start_for_followers`.
 fn leaders_start(sent: Offset) -> Offset {
-    if sent < 0 { -1 - sent } else { sent }
+    from_negative(sent).unwrap_or(sent)
+}
+
+/// Puts a number into the field for the log start offset. No real log start offset is negative, so the receiver can tell.
+pub(super) fn as_negative(number: i64) -> Offset {
+    -1 - number
+}
+
+/// The reverse of `as_negative`; `None` for a real log start offset.
+pub(super) fn from_negative(log_start: Offset) -> Option<i64> {
+    (log_start < 0).then(|| -1 - log_start)
 }
 
 /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica

@@ -351,7 +351,7 @@ impl Partition {
     fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, How), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
-        if !held.role.leads || held.awaits_repair(&self.brokers) {
+        if !held.accepts_writes(&self.brokers) {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition",
@@ -376,7 +376,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
-        if !held.role.leads || held.role.leader_epoch != how.leader_epoch || held.awaits_repair(&self.brokers) {
+        if !held.accepts_writes(&self.brokers) || held.role.leader_epoch != how.leader_epoch {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition any more",
@@ -451,13 +451,12 @@ impl Partition {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
-        if let Some(follower) = reading.follower {
+        let log = if let Some(follower) = reading.follower {
             self.check_follower(follower.id, wanted.current_leader_epoch, wanted.offset)?;
-        }
-        let log = self.log();
-        if reading.follower.is_none() && self.awaits_repair(&log) {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
+            self.log()
+        } else {
+            self.log_for_clients()?
+        };
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
         let mut answer = offsets_of(&log);

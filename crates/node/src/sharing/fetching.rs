@@ -125,10 +125,10 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     let Some(wanted) = wanted(lease, limits)? else {
         return Ok(Attempt::Nothing);
     };
-    let (log, upto) = (lease.replica.log(), lease.replica.upto(limits.upto()));
-    if lease.replica.awaits_repair(&log) {
+    let Ok(log) = lease.replica.log_for_clients() else {
         return Ok(Attempt::Nothing);
-    }
+    };
+    let upto = lease.replica.upto(limits.upto());
     let failed = |error| lease.replica.read_failed(error, wanted.start);
     let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
         Ok(slice) => slice,

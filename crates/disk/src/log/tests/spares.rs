@@ -91,8 +91,7 @@ fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_re
             .unwrap();
         world.put("damaged on the leader", Some("value"));
         world.put("later", Some("value"));
-        world.log.keep_spares(0);
-        world.log.truncate_fully_and_start_at(0, NOW).unwrap();
+        world.log.truncate_fully_to_copy(0, NOW).unwrap();
         world.log.append_spare(undelivered, 0, NOW);
         let offsets = Vec::from_iter(world.records().into_iter().map(|(offset, ..)| offset));
         assert_eq!(offsets, expected, "{undelivered:?}");
