@@ -146,20 +146,17 @@ impl Damage {
                 return Ok(());
             }
             Damage::MissingFirstSegment => {
-                let mut logs = sorted(partition)?;
-                logs.retain(|file| file.extension().is_some_and(|kind| kind == "log"));
+                let logs = segments(partition)?;
                 return logs.iter().rev().skip(1).next_back().map_or(Ok(()), fs::remove_file);
             }
             Damage::MissingLastSegment => {
-                let is_log = |file: &PathBuf| file.extension().is_some_and(|kind| kind == "log");
                 let has_records = |file: &PathBuf| file.metadata().is_ok_and(|metadata| metadata.len() > 0);
-                let last = sorted(partition)?.into_iter().filter(is_log).rfind(has_records);
+                let last = segments(partition)?.into_iter().rfind(has_records);
                 return last.map_or(Ok(()), fs::remove_file);
             }
             _ => {}
         }
         for file in sorted(partition)? {
-            let length = file.metadata()?.len();
             let is_log = file.extension().is_some_and(|kind| kind == "log");
             let file_is_hit = chance::once_in(2);
             match self {
@@ -171,7 +168,7 @@ impl Damage {
                 Damage::NoTopicIds if file.ends_with("partition.metadata") => fs::remove_file(file)?,
                 Damage::MissingFiles if file_is_hit => fs::remove_file(file)?,
                 Damage::EmptyFiles if file_is_hit => cut(&file, 0)?,
-                Damage::HalfFiles if file_is_hit => cut(&file, length / 2)?,
+                Damage::HalfFiles if file_is_hit => halve(&file)?,
                 _ => {}
             }
         }
@@ -212,12 +209,12 @@ fn invent_log_starts(folder: &Path, partitions: impl Iterator<Item = String>) ->
 /// segment ends. Does this only if later pages contain a whole batch. Returns the name of the file.
 pub fn lose_page_within_tail(folder: &Path) -> io::Result<Option<String>> {
     let flushed = disk::flushed_files(folder)?;
-    for file in sorted(folder)?.into_iter().rev() {
+    for file in segments(folder)?.into_iter().rev() {
         let name = file.file_name().unwrap_or_default();
         let length = fs::metadata(&file)?.len();
         let safe = flushed.get(name).map_or(0, |content| content.len() as u64);
         let page_end = (safe + 1).next_multiple_of(PAGE);
-        if file.extension().is_some_and(|kind| kind == "log") && page_end + LONG.largest as u64 <= length {
+        if page_end + LONG.largest as u64 <= length {
             let open = fs::OpenOptions::new().write(true).open(&file)?;
             open.write_all_at(&vec![0; (page_end - safe) as usize], safe)?;
             return Ok(Some(name.to_string_lossy().into_owned()));
@@ -230,8 +227,7 @@ pub fn lose_page_within_tail(folder: &Path) -> io::Result<Option<String>> {
 /// page.
 pub fn lose_changed_page(folder: &Path) -> io::Result<bool> {
     let flushed = disk::flushed_files(folder)?;
-    let is_log = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
-    let Some(file) = sorted(folder)?.into_iter().rfind(is_log) else {
+    let Some(file) = segments(folder)?.pop() else {
         return Ok(false);
     };
     let before = file
@@ -275,9 +271,15 @@ pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
 
 /// The `.log` file of the segment with this number, counted from 0.
 pub fn nth_segment(folder: &Path, number: usize) -> io::Result<PathBuf> {
-    let is_log = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
-    let found = sorted(folder)?.into_iter().filter(is_log).nth(number);
+    let found = segments(folder)?.into_iter().nth(number);
     found.ok_or(io::ErrorKind::NotFound.into())
+}
+
+/// The `.log` files of a partition, oldest first.
+pub fn segments(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = sorted(folder)?;
+    files.retain(|file| file.extension().is_some_and(|kind| kind == "log"));
+    Ok(files)
 }
 
 fn lose_page(file: &Path) -> io::Result<()> {
@@ -306,6 +308,10 @@ fn flip_in_last_batch(file: &Path, position: usize) -> io::Result<()> {
         bytes[last + position] ^= 1;
     }
     fs::write(file, bytes)
+}
+
+pub fn halve(file: &Path) -> io::Result<()> {
+    cut(file, file.metadata()?.len() / 2)
 }
 
 fn cut(file: &Path, length: u64) -> io::Result<()> {

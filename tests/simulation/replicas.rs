@@ -88,6 +88,7 @@ struct Transactions {
 }
 
 impl Transactions {
+    /// Reads the entries by itself, so that a fault in the broker's decoder cannot hide a wrong one.
     fn list(&mut self, index: &[u8]) {
         for entry in index.as_chunks::<34>().0 {
             let number = |at| i64::from_be_bytes(part(entry, at));

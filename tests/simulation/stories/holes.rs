@@ -1,9 +1,10 @@
 //! Stories about logs with a hole in the middle, also on several replicas at once. Each record is left on at least one.
 
+use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
-use crate::damage::{flip_bit, nth_segment};
-use crate::readers::{read_all, read_past_damage};
+use crate::damage::{flip_bit, halve, nth_segment};
+use crate::readers::{earliest, read_all, read_past_damage};
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
@@ -52,11 +53,6 @@ fn damage(stage: &Stage, (broker, partition): (HostId, Partition), number: usize
     let folder = stage.cluster.folder(broker).join(partition.to_string());
     let done = nth_segment(&folder, number).and_then(|segment| how(&segment));
     done.and_then(|()| disk::flush_all(&folder)).expect("a segment");
-}
-
-fn halve(segment: &Path) -> io::Result<()> {
-    let file = fs::OpenOptions::new().write(true).open(segment)?;
-    file.set_len(file.metadata()?.len() / 2)
 }
 
 fn remove(segment: &Path) -> io::Result<()> {
@@ -127,7 +123,14 @@ async fn hole_is_not_skipped(stage: &Stage) {
             stage.history.wrong("a log with a hole has taken a record");
         }
     };
-    tokio::join!(stage.judge(partition), write, start_with_late_isr(stage));
+    let list_offsets = async {
+        let mut client = Client::new("early", partition.topic.name);
+        let answer = timeout(Duration::from_millis(1_900), earliest(&mut client, partition));
+        if answer.await.is_ok() {
+            stage.history.wrong("a log with a hole has answered ListOffsets");
+        }
+    };
+    tokio::join!(stage.judge(partition), write, list_offsets, start_with_late_isr(stage));
     stage.let_lead(3).await;
 }
 

@@ -7,7 +7,7 @@ use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
     Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes,
-    take_copy,
+    segments, take_copy,
 };
 use crate::log_dirs;
 use crate::movers::Mover;
@@ -17,6 +17,7 @@ use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story
 use crate::topics;
 use crate::topics::{LATEST, NUMBERS, PARTS};
 use ottla_base::system::simulated::{disk, net};
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -24,6 +25,9 @@ pub const ALL: &[Story] = &[
     story("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
     story("compaction-short-of-files", ALONE, |stage| {
         Box::pin(compaction_short_of_files(stage))
+    }),
+    story("stop-short-of-files", ALONE, |stage| {
+        Box::pin(stop_short_of_files(stage))
     }),
     story("missing-logs", CLUSTER, |stage| Box::pin(missing_logs(stage))),
     story("lost-page", CLUSTER, |stage| Box::pin(lost_page(stage))),
@@ -507,5 +511,29 @@ async fn compaction_short_of_files(stage: &Stage) {
         disk::run_short_of_files(1, false);
     }
     stage.expect_all_to_run().await;
+    stage.judge(partition).await;
+}
+
+/// Now and then a file cannot be opened while a broker stops. That stop is clean only if all records were flushed.
+async fn stop_short_of_files(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    let dir = stage.cluster.folder(1);
+    let folder = dir.join(partition.to_string());
+    for _ in 0..40 {
+        stage.write_sized(partition, 1, 100, PATIENCE).await;
+        disk::run_short_of_files(1, true);
+        stage.cluster.stop(1).await;
+        disk::run_short_of_files(1, false);
+        let flushed = disk::flushed_files(&folder).expect("the folder of a partition");
+        let is_flushed = |file: &PathBuf| {
+            let safe = file.file_name().and_then(|name| flushed.get(name));
+            std::fs::read(file).is_ok_and(|content| content == safe.cloned().unwrap_or_default())
+        };
+        let logs = segments(&folder).expect("the folder of a partition");
+        if dir.join(".kafka_cleanshutdown").exists() && !logs.iter().all(is_flushed) {
+            return stage.history.wrong("a clean stop has left records unflushed");
+        }
+        stage.cluster.start(1);
+    }
     stage.judge(partition).await;
 }

@@ -104,11 +104,14 @@ pub fn before_opening() -> io::Result<()> {
 
 /// Makes a host short of file descriptors, or ends that.
 pub fn run_short_of_files(host: HostId, is_short: bool) {
-    let mut disks = DISKS.lock();
-    if is_short {
-        disks.short_of_files.insert(host)
+    set_member(&mut DISKS.lock().short_of_files, host, is_short);
+}
+
+fn set_member(hosts: &mut BTreeSet<HostId>, host: HostId, is_member: bool) {
+    if is_member {
+        hosts.insert(host)
     } else {
-        disks.short_of_files.remove(&host)
+        hosts.remove(&host)
     };
 }
 
@@ -148,12 +151,7 @@ fn names_in(folder: &Path) -> io::Result<Names> {
 
 /// Makes the disk of a host full, or frees it again.
 pub fn fill(host: HostId, full: bool) {
-    let mut disks = DISKS.lock();
-    if full {
-        disks.full.insert(host)
-    } else {
-        disks.full.remove(&host)
-    };
+    set_member(&mut DISKS.lock().full, host, full);
 }
 
 /// How often the power of a host has failed.
