@@ -387,12 +387,12 @@ impl Struct {
         }
         writeln!(out, "            }}\n        }}\n    }}\n    impl {name} {{").unwrap();
         let flexible = message.flexible.test();
-        self.write_read(out, &flexible);
+        self.write_read(out, &flexible, message.name.ends_with("Request"));
         self.write_write(out, &flexible);
         writeln!(out, "    }}").unwrap();
     }
 
-    fn write_read(&self, out: &mut String, flexible: &str) {
+    fn write_read(&self, out: &mut String, flexible: &str, is_request: bool) {
         writeln!(
             out,
             "        pub fn read(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {{"
@@ -441,7 +441,23 @@ impl Struct {
             "                    reader.end_tag(end)?;\n                }}\n            }}"
         )
         .unwrap();
+        if let Some((name, partitions)) = self.topic_and_partitions().filter(|_| is_request) {
+            writeln!(
+                out,
+                "            reader.charge_topic(&this.{name}, this.{partitions}.len())?;"
+            )
+            .unwrap();
+        }
         writeln!(out, "            Ok(this)\n        }}").unwrap();
+    }
+
+    /// The names of the two fields, if this structure has a topic name and a list of its partitions.
+    fn topic_and_partitions(&self) -> Option<(&str, &str)> {
+        let fields = || self.fields.iter().filter(|field| field.nullable.is_none());
+        let is_topic = |field: &&Field| ["name", "topic", "topic_name"].contains(&field.name.as_str());
+        let name = fields().filter(is_topic).find(|field| field.base == "string")?;
+        let partitions = fields().find(|field| field.array && field.name.starts_with("partition"))?;
+        Some((&name.name, &partitions.name))
     }
 
     fn write_write(&self, out: &mut String, flexible: &str) {

@@ -15,6 +15,12 @@ use std::mem::size_of;
 const BUDGET_PER_BYTE: usize = 8;
 const BUDGET_FIXED: usize = 1 << 20;
 
+/// The length of the longest valid topic name.
+const LONGEST_TOPIC: usize = 249;
+/// Limit for the copies of topic names, one for each partition in a request. It is enough for 290,000 partitions whose
+/// topics have the longest names.
+const BUDGET_OF_NAMES: usize = 64 << 20;
+
 /// Why a frame cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
@@ -51,6 +57,7 @@ pub struct Reader {
     frame: Bytes,
     at: usize,
     budget: usize,
+    budget_of_names: usize,
 }
 
 macro_rules! integers {
@@ -70,7 +77,12 @@ impl Reader {
     pub fn within(frame: Bytes, most: usize) -> Reader {
         let budget = frame.len().saturating_mul(BUDGET_PER_BYTE).saturating_add(BUDGET_FIXED);
         let budget = budget.min(most);
-        Reader { frame, at: 0, budget }
+        Reader {
+            frame,
+            at: 0,
+            budget,
+            budget_of_names: BUDGET_OF_NAMES,
+        }
     }
 
     pub fn remaining(&self) -> usize {
@@ -246,6 +258,15 @@ impl Reader {
         Ok(bytes)
     }
 
+    /// Charges one copy of a topic's name for each of its partitions, because handlers use it in keys and error messages. An
+    /// invalid name may be far longer than a valid one, so the rest of it counts against the smaller budget of the frame.
+    pub fn charge_topic(&mut self, name: &str, partitions: usize) -> Result<()> {
+        let beyond = |length: usize| name.len().saturating_sub(length).saturating_mul(partitions);
+        let left = self.budget_of_names.checked_sub(beyond(size_of::<CompactString>()));
+        self.budget_of_names = left.ok_or(DecodeError::OverBudget)?;
+        self.charge(beyond(LONGEST_TOPIC))
+    }
+
     fn charge(&mut self, bytes: usize) -> Result<()> {
         self.budget = self.budget.checked_sub(bytes).ok_or(DecodeError::OverBudget)?;
         Ok(())
@@ -275,6 +296,32 @@ mod tests {
         let mut reader = Reader::new(Bytes::from(frame));
         let decoded = reader.array(false, |reader| Ok([i64::from(reader.i8()?); 16]));
         assert_eq!(decoded, Err(DecodeError::OverBudget));
+    }
+
+    #[test]
+    fn a_request_is_refused_if_its_topic_names_would_be_copied_too_often() {
+        use crate::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+        use crate::{Message, writer::Writer};
+        for (length, partitions, is_accepted) in [
+            (249, 200_000, true),
+            (249, 400_000, false),
+            (10, 400_000, true),
+            (32_000, 10, true),
+            (32_000, 100, false),
+        ] {
+            let topics = vec![TopicRequest {
+                name: "x".repeat(length).into(),
+                partition_indexes: (0..partitions).collect(),
+            }];
+            let mut writer = Writer::default();
+            DescribeProducersRequest { topics }.encode(&mut writer, 0);
+            let decoded = DescribeProducersRequest::decode(&mut Reader::new(writer.into_bytes().unwrap()), 0);
+            assert_eq!(
+                decoded.is_ok(),
+                is_accepted,
+                "{length} letters, {partitions} partitions"
+            );
+        }
     }
 
     #[test]
