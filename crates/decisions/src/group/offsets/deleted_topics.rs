@@ -70,8 +70,10 @@ impl Groups {
     fn forget_pending(&self, turn: &mut Turn<'_>, search: &Search<'_>) -> bool {
         self.offsets.pending.iter().all(|(group, (topic, partition))| {
             let is_gone = search.remains_of(topic).is_some_and(|remains| {
-                let mut wanted = self.offsets.pending.wanted(group, topic, *partition);
-                wanted.all(|committed| remains.include(committed))
+                // The tombstone also deletes the committed offset, which may belong to a new topic.
+                let wanted = self.offsets.pending.wanted(group, topic, *partition);
+                let mut deleted = wanted.chain(self.offsets.get(group, topic, *partition));
+                deleted.all(|committed| remains.include(committed))
             });
             !is_gone || turn.record_if_it_fits(tombstone(group, topic, *partition))
         })

@@ -77,6 +77,20 @@ fn deleting_old_offsets_keeps_pending_transactional_offsets() {
 }
 
 #[test]
+fn deleting_old_pending_offsets_keeps_the_offset_of_the_new_topic() {
+    for is_committed in [true, false] {
+        let mut test = Recreated::new();
+        commit_as(&mut test.driver, 5, request("", -1, 8));
+        let deleted = test.recreate();
+        assert_eq!(test.driver.commit("", -1, 3), ErrorCode::None);
+        test.driver.run(deleted);
+        test.driver.machine.transaction_ended(5, is_committed);
+        test.driver.sleep(WHILE_MS);
+        assert_eq!(test.offset(), 3);
+    }
+}
+
+#[test]
 fn offsets_without_a_topic_id_are_deleted_only_if_older_than_the_deletion() {
     for (age_ms, expected) in [(1, -1), (0, 7)] {
         let mut test = Recreated::new();
