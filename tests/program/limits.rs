@@ -273,3 +273,25 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
         errors[0]
     );
 }
+
+/// Each invalid record has a message of its own, and a small compressed batch can have thousands.
+#[test]
+fn a_response_to_many_invalid_batches_stays_small() {
+    const BATCHES: usize = 100;
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut client = broker.client();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    (0..1_000).for_each(|_| batch.push(i64::MAX, None, None, &[]));
+    let mut request = produce_request(1, "t", 0, batch.finish(Compression::of(Codec::Gzip)));
+    let partitions = &mut request.topic_data[0].partition_data;
+    *partitions = vec![partitions[0].clone(); BATCHES];
+    let answer: ProduceResponse = client.call(9, &request).unwrap();
+    let named = answer.responses[0]
+        .partition_responses
+        .iter()
+        .map(|batch| batch.record_errors.len());
+    assert_eq!((named.clone().min(), named.sum::<usize>()), (Some(1), 10_090));
+    broker.stop();
+}

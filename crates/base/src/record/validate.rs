@@ -15,7 +15,7 @@ use crate::record::varint::{Source, Stream};
 use crate::record::{compress, seen};
 use crate::types::{ErrorCode, NO_TIMESTAMP, Timestamp};
 use bytes::Bytes;
-use std::io::{BufReader, BufWriter, Read};
+use std::io::{BufReader, BufWriter, Read, Write};
 
 /// The source of a batch. The topic's limits apply only to clients. Coordinators have their own limits, and must always
 /// be able to write.
@@ -535,24 +535,27 @@ impl Check<'_> {
         };
         let failed = |_| self.fault(RecordFault::Decompression);
         let packer = Packer::new(target).map_err(failed)?;
-        let mut out = BufWriter::with_capacity(WINDOW, packer);
+        let mut out = BufWriter::with_capacity(
+            WINDOW,
+            Limited {
+                packer,
+                is_full: |size| self.is_too_large(size),
+            },
+        );
         let mut scratch = Vec::new();
         let copied = self.batch.stream(|source| {
             for index in 0..old.count {
                 let deltas = |time: i64, _| (time_of(time).wrapping_sub(walk.first_timestamp), index);
                 seen::copy(source, &mut out, &mut scratch, deltas)?;
-                // Stop as soon as the batch is too large. Otherwise a small batch with many records could take
-                // minutes, only to be refused at the end.
-                if self.is_too_large(out.get_ref().size()) {
-                    return None;
-                }
             }
             Some(())
         });
-        self.check_new_size(out.get_ref().size())?;
+        let flushed = out.flush();
+        self.check_new_size(out.get_ref().packer.size())?;
         copied.map_err(|fault| self.fault(fault))?;
+        flushed.map_err(failed)?;
         let packer = out.into_inner().map_err(|error| error.into_error());
-        let body = packer.and_then(Packer::finish).map_err(failed)?;
+        let body = packer.and_then(|limited| limited.packer.finish()).map_err(failed)?;
         self.check_new_size(body.len())?;
         // Producer id, epoch and sequence stay as they were, so that duplicates are still detected.
         let mut header = *old;
@@ -569,6 +572,26 @@ impl Check<'_> {
             body: body.into(),
             append_time,
         })
+    }
+}
+
+/// Stops taking bytes once its output is too large. Otherwise a small batch could take minutes and gigabytes, only to be refused
+/// at the end.
+struct Limited<F> {
+    packer: Packer,
+    is_full: F,
+}
+
+impl<F: Fn(usize) -> bool> Write for Limited<F> {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        if (self.is_full)(self.packer.size()) {
+            return Err(std::io::ErrorKind::FileTooLarge.into());
+        }
+        self.packer.write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
     }
 }
 
@@ -642,7 +665,6 @@ impl RecordErrors {
 mod tests {
     use super::*;
     use crate::record::build::{BatchBuilder, BatchSpec};
-    use std::io::Write;
 
     const NOW: Timestamp = 1_700_000_000_000;
 
@@ -811,6 +833,20 @@ mod tests {
             judged(&Bytes::from(vec![0; 30]), &rules()).unwrap_err().code,
             ErrorCode::CorruptMessage
         );
+    }
+
+    #[test]
+    fn recompression_stops_within_a_record_once_the_batch_is_too_large() {
+        let mut builder = BatchBuilder::new(BatchSpec::default());
+        builder.push(NOW, None, Some(&vec![0; 20 << 20]), &[]);
+        let rules = BatchRules {
+            compression: Some(Compression::NONE),
+            ..rules()
+        };
+        let refusal = judged(&builder.finish(Compression::of(Codec::Zstd)), &rules).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::MessageTooLarge);
+        let written = refusal.message.split(' ').find_map(|word| word.parse::<usize>().ok());
+        assert!(written.is_some_and(|written| written < 1 << 20), "{}", refusal.message);
     }
 
     #[test]

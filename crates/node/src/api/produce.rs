@@ -83,6 +83,7 @@ pub async fn handle(
         to_flush: Vec::new(),
         to_commit: Vec::new(),
         is_numbered: false,
+        named_records: 0,
     };
     let topics = request.topic_data.iter().enumerate();
     let topics = topics.map(|(place, topic)| appender.append_topic(place, topic));
@@ -94,7 +95,7 @@ pub async fn handle(
     for large in std::mem::take(&mut appender.to_append) {
         let appended = appender.append_large(&large).await;
         if let Some(answer) = answer_at(&mut response, large.place) {
-            *answer = encode(answer.index, appended);
+            *answer = appender.answer(answer.index, appended);
         }
     }
     let (to_flush, to_commit, is_numbered) = (appender.to_flush, appender.to_commit, appender.is_numbered);
@@ -322,6 +323,9 @@ fn is_kept_from(cx: &Context, topic: &str) -> bool {
     topics::is_internal(topic) && cx.client_id.as_deref() != Some(ADMIN_CLIENT)
 }
 
+/// Limit for the invalid records that a response names.
+const MOST_NAMED: usize = 10_000;
+
 /// Appends the batches of one request, and collects those that need more work.
 struct Appender<'a> {
     cx: &'a Context,
@@ -343,6 +347,8 @@ struct Appender<'a> {
     /// producer sends it again. With several such batches, the next leader could accept later ones, forget the earlier
     /// ones, and refuse their retries forever.
     is_numbered: bool,
+    /// How many invalid records the response names so far.
+    named_records: usize,
 }
 
 impl Appender<'_> {
@@ -362,7 +368,7 @@ impl Appender<'_> {
             let appended = target
                 .map_err(Refusal::from)
                 .and_then(|id| self.append(&name, id, data, (place, index)));
-            encode(data.index, appended)
+            self.answer(data.index, appended)
         });
         let partition_responses = answers.collect();
         TopicProduceResponse {
@@ -370,6 +376,19 @@ impl Appender<'_> {
             topic_id: topic.topic_id,
             partition_responses,
         }
+    }
+
+    /// The response for one partition. Once the response names many invalid records, each further batch names only its first,
+    /// because a small compressed batch can have thousands.
+    fn answer(&mut self, index: i32, mut appended: Result<Appended, Refusal>) -> PartitionProduceResponse {
+        if let Err(refusal) = &mut appended {
+            refusal
+                .records
+                .truncate(MOST_NAMED.saturating_sub(self.named_records).max(1));
+            refusal.records.shrink_to_fit();
+            self.named_records += refusal.records.len();
+        }
+        encode(index, appended)
     }
 
     /// Checks and appends the batch for one partition. The order of the checks decides which error a client gets.
