@@ -35,7 +35,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::timeout_at;
+use tokio::time::{sleep_until, timeout_at};
+
+/// If a waiting fetch takes longer than this to find that it still has too little, it pauses for a multiple of that time.
+const QUICK_READ: Duration = Duration::from_millis(1);
+const PAUSE_PER_READ: u32 = 4;
 
 /// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
 pub(super) const WITHOUT_RECORDS: usize = 64;
@@ -365,14 +369,21 @@ async fn read_or_wait(source: &Source<'_>, fetch: &Fetch, limits: &mut Limits) -
     if limits.max_wait.is_zero() || fetch.partitions().is_empty() || first.enough(limits) {
         return first;
     }
+    let mut was_woken = false;
     loop {
+        let began = was_woken.then(Instant::now);
         // Register before reading again, so that batches appended in between are not missed.
         let waiting = Waiting::register(source, fetch.partitions(), limits.upto);
         let again = read(source, fetch.partitions(), limits, false);
         if again.enough(limits) {
             return again;
         }
-        let is_over = timeout_at(deadline, waiting.notify.notified()).await.is_err();
+        if let Some(began) = began {
+            rest(began.elapsed(), deadline).await;
+        }
+        let is_over =
+            timeout_at(deadline, waiting.notify.notified()).await.is_err() || (was_woken && Instant::now() >= deadline);
+        was_woken = true;
         // ACLs may have changed while the client waited.
         if let Some(cx) = source.cx.by_new_lists(&source.metadata.published) {
             limits.judge(&cx, source.metadata, fetch.partitions());
@@ -380,6 +391,15 @@ async fn read_or_wait(source: &Source<'_>, fetch: &Fetch, limits: &mut Limits) -
         if is_over {
             return read(source, fetch.partitions(), limits, false);
         }
+    }
+}
+
+/// Lets other requests run after a fetch was woken in vain. Each append wakes it, so it could keep its thread busy for good.
+async fn rest(read_took: Duration, deadline: Instant) {
+    if read_took > QUICK_READ {
+        sleep_until(deadline.min(Instant::now() + read_took * PAUSE_PER_READ)).await;
+    } else {
+        tokio::task::yield_now().await;
     }
 }
 

@@ -5,6 +5,7 @@
 
 use crate::services::Coordination;
 use crate::session::context::Context;
+use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -15,7 +16,7 @@ use ottla_schema::list_transactions_response::{ListTransactionsResponse, Transac
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Matching a pattern against many long ids can take long, so only one such request runs at a time, on a blocking
+/// Compiling a pattern and matching it against many long ids can take long, so only one such request runs at a time, on a blocking
 /// thread.
 static MATCHING: Semaphore = Semaphore::const_new(1);
 
@@ -29,7 +30,15 @@ pub async fn handle(
         ..ListTransactionsResponse::default()
     };
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(|pattern| Pattern::compile(&pattern)).transpose() else {
+    // The semaphore is never closed.
+    let turn = match &pattern {
+        Some(_) => MATCHING.acquire().await.ok(),
+        None => None,
+    };
+    let Ok(pattern) = pattern
+        .map(|pattern| may_take_long(|| Pattern::compile(&pattern)))
+        .transpose()
+    else {
         return refuse(ErrorCode::InvalidRegularExpression);
     };
     // A state that does not exist is no error. It is only reported back in the response.
@@ -42,11 +51,6 @@ pub async fn handle(
         states: request.state_filters.into_iter().collect(),
         producer_ids: request.producer_id_filters.into_iter().collect(),
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
-    };
-    // The semaphore is never closed.
-    let turn = match &pattern {
-        Some(_) => MATCHING.acquire().await.ok(),
-        None => None,
     };
     let mut listed = Vec::new();
     let show = |part: Listed| listed.extend(part.transactions);

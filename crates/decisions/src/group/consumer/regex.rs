@@ -13,6 +13,9 @@ const BAD_COUNT: &str = "invalid repeat count";
 const MOST_OFTEN: u32 = 1000;
 /// Maximum size of a compiled pattern. It bounds the time and memory that a client's pattern can cost.
 const MOST_BYTES: usize = 1 << 20;
+/// To ignore case in a Unicode class, the engine looks at each of its characters, which may take 50 ms. `MOST_BYTES` applies
+/// only afterwards.
+const MOST_FOLDED: usize = 8;
 const NESTED: &str = "invalid nested repetition operator";
 
 /// A pattern that must match the whole name of a topic.
@@ -52,7 +55,25 @@ fn build(pattern: &str) -> Result<Regex, regex::Error> {
             .size_limit(MOST_BYTES)
             .build()
     };
-    build(false).or_else(|_| build(true))
+    build(false).or_else(|_| match folded_classes(pattern) {
+        0..=MOST_FOLDED => build(true),
+        _ => Err(regex::Error::CompiledTooBig(MOST_BYTES)),
+    })
+}
+
+/// An upper bound for the number of large Unicode classes whose case is ignored.
+fn folded_classes(pattern: &str) -> usize {
+    let is_flag = |letter: &char| letter.is_ascii_alphabetic();
+    let mut groups = pattern.split("(?").skip(1);
+    if !groups.any(|group| group.chars().take_while(is_flag).any(|flag| flag == 'i')) {
+        return 0;
+    }
+    let is_large = |pair: &&[u8]| match pair {
+        [b'\\', letter] => b"pPSWDwxuU".contains(letter),
+        [b'-', end] => !end.is_ascii(),
+        pair => *pair == b":^",
+    };
+    pattern.as_bytes().windows(2).filter(is_large).count()
 }
 
 /// Translates RE2's syntax to that of this engine. The differences are `\Q…\E`, which Java's `Pattern.quote` writes,
@@ -286,6 +307,17 @@ mod tests {
             let refused = Pattern::compile(pattern).err();
             assert_eq!(refused.as_deref(), Some(expected), "{pattern}");
         }
+    }
+
+    #[test]
+    fn case_is_ignored_in_only_a_few_large_unicode_classes() {
+        let compiles = |start: &str, class: &str| Pattern::compile(&format!("{start}{}", class.repeat(20))).is_ok();
+        for class in ["[\\S]", "\\p{Any}", "[a-\u{10ffff}]", "[[:^alpha:]]"] {
+            assert!(!compiles("(?i)\\pN", class), "{class}");
+            assert!(compiles("\\pN", class), "{class}");
+        }
+        assert!(compiles("(?i)\\pN", "[a-z]"));
+        assert!(compiles("(?i)", "[\\S]"));
     }
 
     #[test]
