@@ -57,6 +57,10 @@ const LARGEST_SKEW_MS: i64 = 60_000;
 pub struct Endings {
     /// Epoch of the producer's first record. Compaction may have removed earlier ones.
     since: ProducerEpoch,
+    /// When the outcome of the latest transaction was decided.
+    decided: Timestamp,
+    /// Whether the latest transaction seems to begin before the previous one was decided.
+    was_clock_set_back: bool,
     /// The endings in each partition, oldest first.
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
 }
@@ -69,6 +73,8 @@ struct Ending {
     marker_epoch: Option<ProducerEpoch>,
     /// Producer epochs that the transaction's records in the partition can have.
     epochs: RangeInclusive<i32>,
+    /// The timestamps that a producer with a good clock can have given to the records of the first one.
+    first_times: RangeInclusive<Timestamp>,
     /// When the outcome of the last one was decided.
     decided: Timestamp,
 }
@@ -90,6 +96,7 @@ impl Ending {
             commit,
             marker_epoch: (!has_own_epoch).then_some(transaction.producer.epoch),
             epochs,
+            first_times: transaction.started.saturating_sub(LARGEST_SKEW_MS)..=transaction.updated,
             decided: transaction.updated,
         }
     }
@@ -110,6 +117,8 @@ impl Endings {
     pub(in crate::transaction) fn since(epoch: ProducerEpoch) -> Endings {
         Endings {
             since: epoch,
+            decided: NO_TIMESTAMP,
+            was_clock_set_back: false,
             partitions: HashMap::new(),
         }
     }
@@ -117,6 +126,8 @@ impl Endings {
     /// Stores the outcome of a transaction from its PrepareCommit or PrepareAbort record.
     pub(in crate::transaction) fn remember(&mut self, transaction: &Transaction) {
         let next = Ending::new(transaction);
+        self.was_clock_set_back = transaction.started < self.decided;
+        self.decided = next.decided;
         for (topic, partitions) in &transaction.partitions {
             for partition in partitions {
                 let endings = self.partitions.entry((topic.clone(), *partition)).or_default();
@@ -138,14 +149,18 @@ impl Endings {
         let ending = match unended.last_marker {
             _ if !shares_epoch => possible.next(),
             None => return Some(Fate::Unclear),
-            // The producer has written here before, and the partition has forgotten it. Only the timestamp could tell
-            // the current transaction from an earlier one, but a client may set that to any time.
-            Some(NO_TIMESTAMP) if may_be_current && !unended.is_first_of_epoch => None,
-            // The partition may have dropped the producer's state, or may have been created again. Then earlier
-            // transactions say nothing about this one.
+            // The partition may have dropped the producer's state, or may have been created again. Only the timestamp can tell
+            // the current transaction from an earlier one, and a client may set that to any time. So it has to fit exactly.
+            Some(NO_TIMESTAMP) if may_be_current => {
+                possible.find(|ending| unended.is_first_of_epoch && ending.first_times.contains(&unended.began))
+            }
             Some(NO_TIMESTAMP) => {
-                let skew = if may_be_current { 0 } else { LARGEST_SKEW_MS };
-                possible.find(|ending| ending.decided >= unended.began.saturating_sub(skew))
+                let first_since = |time: Timestamp| possible.clone().find(|ending| ending.decided >= time);
+                let if_clock_is_ahead = first_since(unended.began.saturating_sub(LARGEST_SKEW_MS));
+                match (if_clock_is_ahead, first_since(unended.began)) {
+                    (Some(one), Some(other)) if one.commit != other.commit => return Some(Fate::Unclear),
+                    _ => if_clock_is_ahead,
+                }
             }
             // The partition has the markers of all transactions that were decided earlier, even if the clock was set
             // back since.
@@ -197,7 +212,8 @@ impl Transactions {
         };
         // The partition already has the marker of the prepared transaction. So the open one is the next, of which the
         // coordinator has lost all records. The marker that is sent again must not end it, too.
-        let has_marker = |written: Timestamp| written >= known.updated && written > known.started;
+        let is_clock_good = endings.is_none_or(|endings| !endings.was_clock_set_back);
+        let has_marker = |written: Timestamp| is_clock_good && written >= known.updated && written > known.started;
         if may_be_current && !owns_epoch && known.state.is_prepared() && unended.last_marker.is_some_and(has_marker) {
             return Fate::Unknown;
         }
@@ -375,18 +391,8 @@ mod tests {
             }
             // The partition has dropped the producer's state, or its topic was created again.
             found.extend(
-                [decided, decided + 1_000, decided + LARGEST_SKEW_MS + 1_000].map(|began| {
-                    let unended = Unended {
-                        producer,
-                        topic: "t".into(),
-                        partition: 0,
-                        last_marker: Some(NO_TIMESTAMP),
-                        markers_kept_since: Timestamp::MIN,
-                        began,
-                        is_first_of_epoch: true,
-                    };
-                    ask(&mut driver, unended)
-                }),
+                [decided, decided + 1_000, decided + LARGEST_SKEW_MS + 1_000]
+                    .map(|began| ask(&mut driver, without_marker(producer, began))),
             );
         }
         assert_eq!(found[..3], [committed, committed, Fate::Unknown]);
@@ -431,16 +437,56 @@ mod tests {
         driver.settle();
         driver.add("x", producer, &[0], SHARED_EPOCH);
         driver.reload();
-        let unended = Unended {
+        let now = driver.world.now;
+        for (began, is_first_of_epoch) in [(now, false), (now - 3_600_000, true)] {
+            let unended = Unended {
+                is_first_of_epoch,
+                ..without_marker(producer, began)
+            };
+            assert_eq!(ask(&mut driver, unended), Fate::Pending, "{began}");
+        }
+    }
+
+    fn without_marker(producer: Producer, began: Timestamp) -> Unended {
+        Unended {
             producer,
             topic: "t".into(),
             partition: 0,
             last_marker: Some(NO_TIMESTAMP),
             markers_kept_since: Timestamp::MIN,
-            began: 0,
-            is_first_of_epoch: false,
-        };
-        assert_eq!(ask(&mut driver, unended), Fate::Pending);
+            began,
+            is_first_of_epoch: true,
+        }
+    }
+
+    #[test]
+    fn the_outcome_is_unclear_if_it_depends_on_the_producers_clock() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        for commit in [true, false] {
+            driver.world.now += 1_000;
+            driver.add("x", producer, &[0], SHARED_EPOCH);
+            driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+            driver.settle();
+        }
+        driver.reload();
+        let unended = without_marker(producer, driver.world.now);
+        assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+    }
+
+    #[test]
+    fn a_prepared_commit_is_finished_after_the_clock_was_set_back() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.settle();
+        let last_marker = driver.world.now;
+        driver.world.now -= 2_000;
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.reload();
+        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Pending);
     }
 
     #[test]
