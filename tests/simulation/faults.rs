@@ -33,6 +33,7 @@ enum Kind {
     Damage,
     FullDisk,
     ShortOfFiles,
+    SlowDisk,
     FailedDir,
     ChangedDisk,
     ControllersLosePower,
@@ -40,7 +41,7 @@ enum Kind {
     RivalCandidate,
 }
 
-const KINDS: [Kind; 15] = [
+const KINDS: [Kind; 16] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -52,6 +53,7 @@ const KINDS: [Kind; 15] = [
     Kind::Damage,
     Kind::FullDisk,
     Kind::ShortOfFiles,
+    Kind::SlowDisk,
     Kind::FailedDir,
     Kind::ChangedDisk,
     Kind::ControllersLosePower,
@@ -163,6 +165,7 @@ impl Faults {
             Kind::RivalCandidate => self.rival_candidate().await,
             Kind::FullDisk => self.fill_disk(any(brokers())).await,
             Kind::ShortOfFiles => self.run_short_of_files(any(brokers())).await,
+            Kind::SlowDisk => self.slow_down(any_node).await,
             Kind::FailedDir => self.fail_dir(self.weak).await.expect("the folders of a log dir"),
             Kind::ChangedDisk => self.change_disk(self.weak).await.expect("the folders of a log dir"),
         }
@@ -475,6 +478,17 @@ impl Faults {
             self.halt(node).await;
             self.back(node).await;
         }
+    }
+
+    /// Delays the blocking work of a node for a while. Its other tasks go on, and see what is half done.
+    async fn slow_down(&self, node: HostId) {
+        let Some(life) = self.cluster.life(node) else { return };
+        let slowness_ms = 1 << (2 + chance::below(9));
+        self.history
+            .note(format_args!("the disk of {node} takes up to {slowness_ms} ms"));
+        life.slowness_ms.store(slowness_ms, Ordering::Relaxed);
+        sleep(up_to(15_000)).await;
+        life.slowness_ms.store(0, Ordering::Relaxed);
     }
 
     /// Lets some attempts of a broker to open a file fail. Half-done changes may show only at its next start.

@@ -1,5 +1,6 @@
 //! Stories about the offsets of groups, and about transactions.
 
+use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::committers::Committer;
 use crate::configs::{TOPIC, set_config};
@@ -10,6 +11,11 @@ use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::PARTS;
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::{disk, net};
+use ottla_schema::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use ottla_schema::create_topics_response::CreateTopicsResponse;
+use ottla_schema::delete_topics_request::DeleteTopicsRequest;
+use ottla_schema::delete_topics_response::DeleteTopicsResponse;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -41,6 +47,9 @@ pub const ALL: &[Story] = &[
     }),
     story("emptied-index-returns", CLUSTER, |stage| {
         Box::pin(emptied_index_returns(stage))
+    }),
+    story("slow-coordinator-and-new-topic", CLUSTER, |stage| {
+        Box::pin(slow_coordinator_and_new_topic(stage))
     }),
     story("lost-marker", ALONE, |stage| Box::pin(lost_marker(stage))),
     story("lost-transaction", ALONE, |stage| Box::pin(lost_transaction(stage))),
@@ -365,5 +374,49 @@ async fn emptied_index_returns(stage: &Stage) {
     let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
     if !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
         stage.history.wrong("the committed record is hidden");
+    }
+}
+
+/// The coordinator's broker is still removing the logs of a deleted topic when a transaction writes to the new topic of that name.
+async fn slow_coordinator_and_new_topic(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    let (name, history) = ("producer".into(), stage.history.clone());
+    let producer = Transactional { name, history };
+    let create_again = async {
+        stage.let_lead(1).await;
+        let coordinator = stage.cluster.life(1).expect("a node that runs");
+        coordinator.slowness_ms.store(3_000, Ordering::Relaxed);
+        let mut client = Client::new("admin", PARTS.name);
+        let delete = DeleteTopicsRequest {
+            topic_names: vec![PARTS.name.into()],
+            timeout_ms: 3_000,
+            ..Default::default()
+        };
+        let _: DeleteTopicsResponse = client.ask(2, &delete, 5).await.expect("an answer");
+        sleep(Duration::from_millis(200)).await;
+        coordinator.slowness_ms.store(0, Ordering::Relaxed);
+        let assignment = CreatableReplicaAssignment {
+            partition_index: 0,
+            broker_ids: vec![2, 3],
+        };
+        let create = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: PARTS.name.into(),
+                num_partitions: -1,
+                replication_factor: -1,
+                assignments: vec![assignment],
+                ..Default::default()
+            }],
+            timeout_ms: 3_000,
+            ..Default::default()
+        };
+        let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
+    };
+    let is_committed = producer
+        .abort_then_commit(partition, async {}, create_again, async {})
+        .await;
+    let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+    if !is_committed || !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
+        stage.history.wrong("the transaction in the new topic has no marker");
     }
 }

@@ -73,8 +73,7 @@ impl Groups {
             Some(Group::Share(group)) if group.has_states() => ErrorCode::NonEmptyGroup,
             Some(group) => {
                 // The offsets come first, so that the log never has offsets of a group that is already deleted.
-                let mut records = self.offsets.tombstones(&id);
-                records.extend(group.tombstones());
+                let records = self.offsets.tombstones(&id).chain(group.tombstones());
                 match turn.record_all(records) {
                     Ok(()) => {
                         group.stop_timers(turn);

@@ -248,7 +248,9 @@ impl Machine for Groups {
             }
             Command::Commit(client, request) => Some(Reply::Commit(self.commit(turn, &client, &request))),
             Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(turn, &request))),
-            Command::FetchOffsets(request, stability) => Some(Reply::FetchOffsets(self.fetch(request, stability))),
+            Command::FetchOffsets(request, stability) => {
+                Some(Reply::FetchOffsets(self.fetch(&turn.world.image, request, stability)))
+            }
             Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(turn, request))),
             Command::TopicsDeleted(topics) => {
                 let deletion = Deletion::Of(topics, turn.now());

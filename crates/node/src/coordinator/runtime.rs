@@ -149,10 +149,12 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         replies
     }
 
-    /// Like `run_all`, without waiting for the replies.
-    pub(crate) fn tell_all(self: &Arc<Self>, command: impl FnMut() -> M::Command + Send + 'static) {
-        let this = self.clone();
-        self.runtime.spawn(async move { this.run_all(command).await });
+    /// Like `run_all`, without waiting for the replies. A coordinator that waits for its followers does not delay the others.
+    pub(crate) fn tell_all(self: &Arc<Self>, mut command: impl FnMut() -> M::Command) {
+        for partition in self.partitions() {
+            let (this, command) = (self.clone(), command());
+            self.runtime.spawn(async move { this.run(partition, command).await });
+        }
     }
 
     /// Call this when this broker becomes leader of the partition. Starts to load its coordinator.
@@ -453,6 +455,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             return true;
         };
         let (partition, bytes) = (&shard.partition, batch.builder.finish(self.maker.compression));
+        let still_leads = || partition.check_leadership(shard.epoch).is_ok();
         match partition.append_own(&bytes, &How::coordinator(shard.epoch), self.clock.now()) {
             Ok(None) => {
                 state.answer(batch.replies);
@@ -462,13 +465,19 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 self.answer_once_committed(shard, state, end, batch.replies);
                 true
             }
-            Err(rejection) if rejection.code == ErrorCode::NotLeaderOrFollower => {
+            Err(rejection) if rejection.code == ErrorCode::NotLeaderOrFollower && !still_leads() => {
                 let why = rejection.message;
                 info!(topic = %partition.topic, partition = partition.index, "it is coordinated elsewhere: {why}");
                 state.give_up();
                 false
             }
-            Err(rejection) if rejection.code == ErrorCode::NotEnoughReplicas => {
+            // The leader refuses writes for a while, because it has too few followers or waits for a repair of its log.
+            Err(rejection)
+                if matches!(
+                    rejection.code,
+                    ErrorCode::NotEnoughReplicas | ErrorCode::NotLeaderOrFollower
+                ) =>
+            {
                 warn!("the coordinator begins anew: {}", rejection.message);
                 state.give_up();
                 self.begin_anew(shard, shard.early_successor());

@@ -6,6 +6,7 @@
 
 use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
+use crate::quorum::observer::Published;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::record::compress::Compression;
@@ -27,6 +28,7 @@ const ERRANDS: usize = 1;
 /// All transaction coordinators of this broker.
 pub struct TransactionCoordinators {
     topic: Topic<Transactions>,
+    published: Arc<Published>,
     /// While set, requests of producers are refused. See `Hanging::find`.
     holds_back: AtomicBool,
 }
@@ -43,6 +45,7 @@ impl TransactionCoordinators {
         };
         TransactionCoordinators {
             topic: Topic::new(TOPIC, Transactions::new, host, tuning),
+            published: host.published.clone(),
             holds_back: AtomicBool::new(false),
         }
     }
@@ -108,7 +111,9 @@ impl TransactionCoordinators {
         let errors = if id.is_empty() {
             Err(ErrorCode::InvalidRequest)
         } else {
-            match objections(image, &topics, |_| false) {
+            // Markers are routed by the newest image. If a topic is already deleted there, it would get none, although a new topic
+            // of that name may exist and take the records.
+            match objections(&self.published.newest(), &topics, |_| false) {
                 Some(errors) => Ok(errors),
                 None => self.judge(image, transaction, version).await,
             }

@@ -30,6 +30,8 @@ pub struct Life {
     pub skew: AtomicI64,
     /// The process dies just before this change of a file, counted from now on; 0 means never.
     pub fatal_change: AtomicU64,
+    /// The longest time that blocking work waits before it begins, and again before it ends.
+    pub slowness_ms: AtomicU64,
 }
 
 #[derive(Default)]
@@ -53,6 +55,7 @@ pub fn boot(host: HostId) -> Arc<Life> {
         tasks: AtomicU64::new(0),
         skew: AtomicI64::new(0),
         fatal_change: AtomicU64::new(0),
+        slowness_ms: AtomicU64::new(0),
     });
     HOSTS.lock().insert(host, life.clone());
     life

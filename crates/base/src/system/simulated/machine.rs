@@ -49,9 +49,23 @@ impl Home {
     }
 }
 
-/// There is only one thread, so the function runs without interruption. It takes no virtual time.
+/// There is only one thread, so the function runs without interruption. On a slow host, other tasks run before and after it.
 pub fn spawn_blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    spawn(async move { act() })
+    spawn(slowly(act))
+}
+
+async fn slowly<T>(act: impl FnOnce() -> T) -> T {
+    wait_for_disk().await;
+    let result = act();
+    wait_for_disk().await;
+    result
+}
+
+async fn wait_for_disk() {
+    let longest = own().slowness_ms.load(Ordering::Relaxed);
+    if longest > 0 {
+        tokio::time::sleep(Duration::from_millis(longest - chance::below(longest / 2 + 1))).await;
+    }
 }
 
 /// Like tokio's `JoinSet`, for tasks of this host.
@@ -71,7 +85,7 @@ impl<T: Send + 'static> Tasks<T> {
     }
 
     pub fn spawn_blocking(&mut self, act: impl FnOnce() -> T + Send + 'static) -> AbortHandle {
-        self.spawn(async move { act() })
+        self.spawn(slowly(act))
     }
 
     pub fn try_join_next(&mut self) -> Option<Result<T, JoinError>> {

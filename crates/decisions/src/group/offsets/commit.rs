@@ -2,6 +2,7 @@
 
 use crate::group::groups::Group;
 use crate::group::membership::Committer;
+use crate::group::offsets::deleted_topics::check_topics;
 use crate::group::offsets::{key, tombstone};
 use crate::group::records::Record;
 use crate::group::size::LONGEST_TEXT;
@@ -18,6 +19,7 @@ use ottla_schema::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteReque
 use ottla_schema::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use std::collections::BTreeSet;
 
 /// From this version on, an unknown group has its own error code.
 const FIRST_WITH_GROUP_ID_NOT_FOUND: i16 = 9;
@@ -32,6 +34,7 @@ impl Groups {
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         self.check_commit(turn, client, request)?;
+        check_topics(&turn.world.image, request.topics.iter().map(|topic| topic.topic_id))?;
         write(turn, request)
     }
 
@@ -86,7 +89,7 @@ impl Groups {
             Some(Group::Share(_)) | None => return refuse(ErrorCode::GroupIdNotFound),
             Some(group) => group,
         };
-        let (mut topics, mut records) = (Vec::with_capacity(request.topics.len()), Vec::new());
+        let (mut topics, mut deleted) = (Vec::with_capacity(request.topics.len()), BTreeSet::new());
         for OffsetDeleteRequestTopic { name, partitions } in request.topics {
             let error = if group.is_subscribed_to(&name) {
                 ErrorCode::GroupSubscribedToTopic
@@ -96,7 +99,7 @@ impl Groups {
             let indexes = partitions.iter().map(|partition| partition.partition_index);
             for index in indexes.clone().filter(|_| error.is_none()) {
                 if self.offsets.has(&request.group_id, &name, index) {
-                    records.push(tombstone(&request.group_id, &name, index));
+                    deleted.insert((name.clone(), index));
                 }
             }
             let partitions = indexes.map(|partition_index| OffsetDeleteResponsePartition {
@@ -108,6 +111,10 @@ impl Groups {
                 name,
             });
         }
+        // Each tombstone has a copy of the group id, so none is built beyond those that fit.
+        let records = deleted
+            .iter()
+            .map(|(topic, index)| tombstone(&request.group_id, topic, *index));
         if let Err(error) = turn.record_all(records) {
             return refuse(error);
         }

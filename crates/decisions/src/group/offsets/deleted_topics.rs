@@ -9,7 +9,7 @@ use crate::group::turn::Turn;
 use crate::group::{DeletedTopics, Groups, Timer};
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::types::{Timestamp, Uuid};
+use ottla_base::types::{ErrorCode, Timestamp, Uuid};
 use std::collections::HashMap;
 use std::ops::Bound;
 
@@ -132,4 +132,11 @@ impl Remains {
             (id, _) => self.present != Some(id),
         }
     }
+}
+
+/// Refuses a commit whose topics were looked up before one of them was deleted. The offset would either outlive the removal of
+/// that topic's offsets, or be removed although it is meant for a new topic of that name. The client tries again.
+pub(super) fn check_topics(image: &Image, mut ids: impl Iterator<Item = Uuid>) -> Result<(), ErrorCode> {
+    let are_known = ids.all(|id| id == Uuid::ZERO || image.topic_by_id(id).is_some());
+    are_known.then_some(()).ok_or(ErrorCode::CoordinatorLoadInProgress)
 }

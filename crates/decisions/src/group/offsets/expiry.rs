@@ -6,12 +6,12 @@
 use crate::group::classic::{ClassicGroup, ClassicGroupState};
 use crate::group::consumer_dispatch::set_timers;
 use crate::group::groups::Group;
-use crate::group::offsets::{ByTopic, Committed, Offsets, tombstone};
+use crate::group::offsets::{ByTopic, Committed, tombstone};
 use crate::group::records::Record;
 use crate::group::turn::Turn;
 use crate::group::{Groups, Timer};
 use compact_str::CompactString;
-use ottla_base::types::Timestamp;
+use ottla_base::types::{PartitionId, Timestamp};
 use std::ops::Bound;
 
 /// Maximum number of groups and offsets that one step looks at, so that other requests to this coordinator can run in
@@ -37,27 +37,28 @@ impl Groups {
                 return turn.set_timer(Timer::Expiry(id.clone()), 1);
             }
             seen += 1 + self.offsets.count(id);
-            let records = match group {
-                Group::Classic(group) => expired(id, group, self.offsets.of(id), (turn.now(), retention_ms)),
+            let keys = match group {
+                Group::Classic(group) => expired(group, self.offsets.of(id), (turn.now(), retention_ms)),
                 Group::Consumer(_) | Group::Streams(_) => {
-                    Some(unread(id, group, self.offsets.of(id), (turn.now(), retention_ms)))
+                    Some(unread(group, self.offsets.of(id), (turn.now(), retention_ms)))
                 }
                 // Share groups never expire.
                 Group::Share(_) => None,
             };
-            let Some(mut records) = records else {
+            let Some(mut keys) = keys else {
                 continue;
             };
             // An offset that an open transaction is about to replace does not expire, and neither does its group.
             let is_pending = self.offsets.pending.has_group(id);
             if is_pending {
-                records.retain(|record| !self.offsets.is_pending(record));
+                keys.retain(|(topic, partition)| !self.offsets.pending.has(id, topic, *partition));
             }
-            let are_all = self.offsets.count(id) == records.len() && group.is_empty() && !is_pending;
+            let are_all = self.offsets.count(id) == keys.len() && group.is_empty() && !is_pending;
             let group_itself = if are_all { group.tombstones() } else { Vec::new() };
             // Records that do not fit into the batch are written in the next step.
-            if !records
+            if !keys
                 .into_iter()
+                .map(|(topic, partition)| tombstone(id, topic, partition))
                 .chain(group_itself)
                 .all(|record| turn.record_if_it_fits(record))
             {
@@ -77,16 +78,6 @@ impl Groups {
             self.watch_offsets(turn)
         } else {
             turn.set_timer(timer, 1)
-        }
-    }
-}
-
-impl Offsets {
-    /// Whether an open transaction is about to replace the offset that this tombstone deletes.
-    fn is_pending(&self, record: &Record) -> bool {
-        match record {
-            Record::Offset(key, _) => self.pending.has(&key.group, &key.topic, key.partition),
-            _ => false,
         }
     }
 }
@@ -124,13 +115,11 @@ impl Group {
     }
 }
 
-/// Tombstones for expired offsets of topics that no member of a consumer group or a streams group reads.
-fn unread(
-    id: &CompactString,
-    group: &Group,
-    offsets: Option<&ByTopic>,
-    (now, retention_ms): (Timestamp, i64),
-) -> Vec<Record> {
+/// The topics and partitions of some offsets.
+type Keys<'a> = Vec<(&'a CompactString, PartitionId)>;
+
+/// The expired offsets of topics that no member of a consumer group or a streams group reads.
+fn unread<'a>(group: &Group, offsets: Option<&'a ByTopic>, (now, retention_ms): (Timestamp, i64)) -> Keys<'a> {
     let is_over = |committed: &Committed| match committed.expire_timestamp {
         Some(at) => now >= at,
         None => now.saturating_sub(committed.commit_timestamp) >= retention_ms,
@@ -139,18 +128,17 @@ fn unread(
     let read_no_more = topics.filter(|(topic, _)| !group.is_subscribed_to(topic));
     let over = read_no_more.flat_map(|(topic, partitions)| {
         let over = partitions.iter().filter(|(_, committed)| is_over(committed));
-        over.map(move |(partition, _)| tombstone(id, topic, *partition))
+        over.map(move |(partition, _)| (topic, *partition))
     });
     over.collect()
 }
 
-/// Tombstones for the expired offsets of a classic group. `None` if its offsets must not expire now.
-fn expired(
-    id: &CompactString,
+/// The expired offsets of a classic group. `None` if its offsets must not expire now.
+fn expired<'a>(
     group: &ClassicGroup,
-    offsets: Option<&ByTopic>,
+    offsets: Option<&'a ByTopic>,
     (now, retention_ms): (Timestamp, i64),
-) -> Option<Vec<Record>> {
+) -> Option<Keys<'a>> {
     let Some(offsets) = offsets else {
         return Some(Vec::new());
     };
@@ -167,10 +155,10 @@ fn expired(
         Some(at) => now >= at,
         None => now.saturating_sub(since_empty.unwrap_or(committed.commit_timestamp)) >= retention_ms,
     };
-    let mut records = Vec::new();
+    let mut keys = Vec::new();
     for (topic, partitions) in offsets.iter().filter(|(topic, _)| !group.is_subscribed_to(topic)) {
         let over = partitions.iter().filter(|(_, committed)| is_over(committed));
-        records.extend(over.map(|(partition, _)| tombstone(id, topic, *partition)));
+        keys.extend(over.map(|(partition, _)| (topic, *partition)));
     }
-    Some(records)
+    Some(keys)
 }

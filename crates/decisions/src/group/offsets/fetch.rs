@@ -3,6 +3,7 @@
 use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, Offsets};
 use crate::group::{Groups, Stability};
+use crate::metadata::Image;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_schema::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_schema::offset_fetch_response::{
@@ -14,6 +15,7 @@ impl Groups {
     /// topics.
     pub(in crate::group) fn fetch(
         &self,
+        image: &Image,
         request: OffsetFetchRequestGroup,
         stability: Stability,
     ) -> OffsetFetchResponseGroup {
@@ -33,8 +35,8 @@ impl Groups {
         }
         let offsets = known.and_then(|_| self.offsets.of(&request.group_id));
         let topics = match request.topics {
-            None => all(offsets),
-            Some(topics) => topics.into_iter().map(|topic| asked(offsets, topic)).collect(),
+            None => all(image, offsets),
+            Some(topics) => topics.into_iter().map(|topic| asked(image, offsets, topic)).collect(),
         };
         let mut response = OffsetFetchResponseGroup {
             group_id: request.group_id,
@@ -70,15 +72,13 @@ impl Offsets {
 }
 
 /// The offsets of the requested partitions of one topic.
-fn asked(offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+fn asked(image: &Image, offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
     let known = offsets.and_then(|offsets| offsets.get(&topic.name));
+    let named = Some(topic.topic_id).filter(|id| *id != Uuid::ZERO);
+    let id = named.or_else(|| image.topic_id(&topic.name));
     let partitions = topic.partition_indexes.iter().map(|index| {
         let committed = known.and_then(|known| known.get(index)).map(|committed| &**committed);
-        // The offset may belong to a deleted topic with the same name.
-        let same = |committed: &&Committed| {
-            [committed.topic_id, topic.topic_id].contains(&Uuid::ZERO) || committed.topic_id == topic.topic_id
-        };
-        told(*index, committed.filter(same))
+        told(*index, committed.filter(|committed| is_of(committed, id)))
     });
     OffsetFetchResponseTopics {
         partitions: partitions.collect(),
@@ -88,17 +88,23 @@ fn asked(offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopics) -> OffsetFe
 }
 
 /// Returns all offsets of the group. The caller fills in the topic ids.
-fn all(offsets: Option<&ByTopic>) -> Vec<OffsetFetchResponseTopics> {
+fn all(image: &Image, offsets: Option<&ByTopic>) -> Vec<OffsetFetchResponseTopics> {
     let topics = offsets.into_iter().flatten();
     let told = topics.map(|(name, partitions)| OffsetFetchResponseTopics {
         name: name.clone(),
         topic_id: Uuid::ZERO,
         partitions: partitions
             .iter()
+            .filter(|(_, committed)| is_of(committed, image.topic_id(name)))
             .map(|(index, committed)| told(*index, Some(committed)))
             .collect(),
     });
-    told.collect()
+    told.filter(|topic| !topic.partitions.is_empty()).collect()
+}
+
+/// Whether an offset may belong to this topic. That of a deleted topic with the same name is removed only after a while.
+fn is_of(committed: &Committed, topic_id: Option<Uuid>) -> bool {
+    committed.topic_id == Uuid::ZERO || topic_id.is_none_or(|id| id == committed.topic_id)
 }
 
 /// The response row of one partition. A partition without an offset gets -1, not an error.

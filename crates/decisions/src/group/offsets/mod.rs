@@ -143,14 +143,13 @@ impl Offsets {
     }
 
     /// Tombstones for all offsets of a group, including pending ones.
-    pub fn tombstones(&self, group: &CompactString) -> Vec<Record> {
+    pub fn tombstones<'a>(&'a self, group: &'a CompactString) -> impl Iterator<Item = Record> + 'a {
         let topics = self.of(group).into_iter().flatten();
         let keys = topics.flat_map(|(topic, partitions)| partitions.keys().map(move |partition| (topic, *partition)));
         let pending = self.pending.of(group).map(|(topic, partition)| (topic, *partition));
         let only_pending = pending.filter(|(topic, partition)| self.get(group, topic, *partition).is_none());
         keys.chain(only_pending)
             .map(|(topic, partition)| tombstone(group, topic, partition))
-            .collect()
     }
 }
 

@@ -6,6 +6,7 @@ use crate::group::consumer::commit::Permit;
 use crate::group::groups::Group;
 use crate::group::membership::Committer;
 use crate::group::offsets::commit::{is_too_long, outcome};
+use crate::group::offsets::deleted_topics::check_topics;
 use crate::group::offsets::key;
 use crate::group::records::Record;
 use crate::group::size::LONGEST_TEXT;
@@ -66,6 +67,7 @@ fn check_partitions(permit: &Permit<'_>, request: &TxnOffsetCommitRequest) -> Re
 /// Adds a record for each offset of the request, except those with too much metadata.
 fn write(turn: &mut Turn<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     let (world, now) = (turn.world, turn.now());
+    check_topics(&world.image, request.topics.iter().map(|topic| topic.topic_id))?;
     let records = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         let kept = partitions.filter(|partition| !is_too_long(&world.config, partition.committed_metadata.as_deref()));

@@ -311,6 +311,18 @@ async fn a_coordinator_that_lost_leadership_appends_nothing_until_it_is_elected_
 }
 
 #[tokio::test]
+async fn a_coordinator_whose_log_awaits_a_repair_returns_in_the_same_leader_epoch() {
+    let scene = Scene::with(Linger::of_ms(0)).await;
+    scene.coordinators.run(0, Ask::Add(1, 0)).await.unwrap();
+    let log = scene.partition.log();
+    log.doubt_end();
+    lead(&scene.partition, 1, &[1, 2]);
+    scene.coordinators.run(0, Ask::Add(2, 0)).await.unwrap_err();
+    log.lead(NOW);
+    assert_eq!(scene.total().await, 1);
+}
+
+#[tokio::test]
 async fn requests_waiting_for_a_batch_fail_when_the_coordinator_resigns() {
     let scene = Scene::with(FOR_EVER).await;
     let answer = scene.ask(Ask::Add(1, 0)).await;

@@ -41,9 +41,21 @@ impl Recreated {
         Command::TopicsDeleted([("t".into(), deleted)].into())
     }
 
+    /// The offset that the coordinator stores, or -1.
     fn offset(&mut self) -> i64 {
-        fetch(&mut self.driver, Stability::Any).unwrap()
+        let stored = self.driver.machine.offsets.get("g", "t", 0);
+        stored.map_or(-1, |committed| committed.offset)
     }
+}
+
+#[test]
+fn a_consumer_of_the_new_topic_does_not_get_an_offset_that_is_still_to_be_removed() {
+    let mut test = Recreated::new();
+    assert_eq!(test.driver.commit("", -1, 3), ErrorCode::None);
+    test.recreate();
+    assert_eq!((test.offset(), fetch(&mut test.driver, Stability::Any)), (3, Ok(-1)));
+    assert_eq!(test.driver.commit("", -1, 4), ErrorCode::None);
+    assert_eq!(fetch(&mut test.driver, Stability::Any), Ok(4));
 }
 
 #[test]
@@ -74,6 +86,22 @@ fn deleting_old_offsets_keeps_pending_transactional_offsets() {
         test.driver.sleep(WHILE_MS);
         assert_eq!(test.offset(), expected);
     }
+}
+
+#[test]
+fn a_commit_that_was_looked_up_before_the_deletion_is_refused() {
+    let mut test = Recreated::new();
+    let (mut plain, mut transactional) = (commit("", -1, 3), request("", -1, 8));
+    (plain.topics[0].topic_id, transactional.topics[0].topic_id) = (test.id, test.id);
+    let deleted = test.recreate();
+    test.driver.run(deleted);
+    let errors = [
+        test.driver.commit_with(9, plain),
+        commit_as(&mut test.driver, 5, transactional),
+    ];
+    assert_eq!(errors, [ErrorCode::CoordinatorLoadInProgress; 2]);
+    test.driver.machine.transaction_ended(5, true);
+    assert_eq!(test.offset(), -1);
 }
 
 #[test]
