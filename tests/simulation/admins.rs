@@ -76,7 +76,9 @@ impl Admin {
         let code = answer
             .ok()
             .and_then(|answer| Some(answer.topics.first()?.partitions.first()?.error_code));
-        if code != Some(0) {
+        if code == Some(0) {
+            self.history.deleted_below(partition, offset);
+        } else {
             self.client.forget_leaders();
         }
         self.history.note(format_args!(

@@ -301,6 +301,14 @@ pub fn flip_bit(file: &Path) -> io::Result<()> {
     fs::write(file, bytes)
 }
 
+/// Adds 2^20 to the base offset of the second batch.
+pub fn flip_second_offset(file: &Path) -> io::Result<()> {
+    let mut bytes = fs::read(file)?;
+    let second = batches(&bytes).next().ok_or(io::ErrorKind::NotFound)?.size();
+    bytes[second + 5] ^= 0x10;
+    fs::write(file, bytes)
+}
+
 fn flip_in_last_batch(file: &Path, position: usize) -> io::Result<()> {
     let mut bytes = fs::read(file)?;
     if let Some(size) = batches(&bytes).last().map(|batch| batch.size()) {

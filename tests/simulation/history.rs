@@ -27,6 +27,8 @@ struct State {
     made: BTreeMap<String, Instant>,
     /// Records below this offset may have been deleted by DeleteRecords.
     deleted: BTreeMap<Partition, i64>,
+    /// A deletion of the records below this offset was acknowledged.
+    certainly_deleted: BTreeMap<Partition, i64>,
     /// Partitions of a single node whose first segment was not flushed yet when the power failed.
     may_begin_later: BTreeSet<Partition>,
     wrong: Vec<String>,
@@ -130,6 +132,13 @@ impl History {
         *deleted = (*deleted).max(offset);
     }
 
+    /// Called when the deletion is acknowledged. These records must not return, and their offsets must not be used again.
+    pub fn deleted_below(&self, partition: Partition, offset: i64) {
+        let mut state = self.lock();
+        let deleted = state.certainly_deleted.entry(partition).or_insert(0);
+        *deleted = (*deleted).max(offset);
+    }
+
     /// Records from this offset on were not flushed and had no other copy, so they may be lost.
     pub fn forgive_from(&self, partition: Partition, offset: i64) {
         let mut state = self.lock();
@@ -176,6 +185,12 @@ impl History {
                     )),
                 }
             }
+        }
+        let start = self.lock().certainly_deleted.get(&partition).copied().unwrap_or(0);
+        if let Some((offset, value)) = all.range(..start).next() {
+            self.wrong(format_args!(
+                "{partition}@{offset} is {value}, but all below {start} was deleted"
+            ));
         }
         self.judge_order(partition, all);
         self.note(format_args!("{partition} holds {} records", all.len()));

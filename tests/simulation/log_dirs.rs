@@ -108,6 +108,19 @@ pub fn replace(dir: &Path) -> io::Result<()> {
     empty(dir)
 }
 
+/// Moves all partitions to another log dir, and removes the old one from `log.dirs`.
+pub fn merge(from: &Path, into: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        if entry.path().is_dir() {
+            fs::rename(entry.path(), into.join(entry.file_name()))?;
+        }
+    }
+    fs::remove_dir_all(from)?;
+    disk::flush_all(into)?;
+    keep_names(from)
+}
+
 /// Removes everything from a log dir.
 pub fn empty(dir: &Path) -> io::Result<()> {
     fs::remove_dir_all(dir)?;

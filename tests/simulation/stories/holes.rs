@@ -1,9 +1,10 @@
 //! Stories about logs with a hole in the middle, also on several replicas at once. Each record is left on at least one.
 
+use crate::admins::Admin;
 use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
-use crate::damage::{flip_bit, halve, nth_segment};
+use crate::damage::{flip_bit, flip_second_offset, halve, nth_segment};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
@@ -42,6 +43,12 @@ pub const ALL: &[Story] = &[
     }),
     story("leader-gets-flipped-bit", CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, flip_bit))
+    }),
+    story("leader-gets-flipped-offset", CLUSTER, |stage| {
+        Box::pin(leader_gets_flipped_offset(stage))
+    }),
+    story("deletion-beyond-hole", CLUSTER, |stage| {
+        Box::pin(deletion_beyond_hole(stage))
     }),
     story("leader-gets-short-file", CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, halve))
@@ -146,6 +153,36 @@ async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<(
     }
     stage.let_lead(3).await;
     stage.judge(partition).await;
+}
+
+/// A follower copies a batch whose base offset is far too high. It must not take the records after it for a gap.
+async fn leader_gets_flipped_offset(stage: &Stage) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    stage.let_lead(3).await;
+    stage.cluster.stop(1).await;
+    stage.write_sized(partition, 40, 1_000, PATIENCE).await;
+    damage(stage, (3, partition), 0, flip_second_offset);
+    stage.cluster.start(1);
+    for broker in [1, 3] {
+        stage.let_lead(broker).await;
+        stage.judge(partition).await;
+    }
+}
+
+/// The last leader has lost a segment and serves alone. A client deletes the records up to some offset after the hole.
+async fn deletion_beyond_hole(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stop_under_load(stage, partition).await;
+    damage(stage, (3, partition), 3, remove);
+    stage.cluster.start(3);
+    stage.write_sized(partition, 1, 100, PATIENCE).await;
+    Admin::new(stage.history.clone()).delete_below(partition, 6).await;
+    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
+    for broker in [2, 3] {
+        stage.let_lead(broker).await;
+        stage.judge(partition).await;
+    }
 }
 
 /// A follower has lost its high watermark, so it fetches a compacted log again. The leader does not know that it is damaged.

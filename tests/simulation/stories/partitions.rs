@@ -29,6 +29,15 @@ pub const ALL: &[Story] = &[
     story("stop-short-of-files", ALONE, |stage| {
         Box::pin(stop_short_of_files(stage))
     }),
+    story("deletion-and-power-failure", CLUSTER, |stage| {
+        Box::pin(deletion_and_power_failure(stage))
+    }),
+    story("folders-moved-by-hand", TWO_LOG_DIRS, |stage| {
+        Box::pin(folders_moved_by_hand(stage))
+    }),
+    story("deletion-while-leader-is-away", CLUSTER, |stage| {
+        Box::pin(deletion_while_leader_is_away(stage))
+    }),
     story("missing-logs", CLUSTER, |stage| Box::pin(missing_logs(stage))),
     story("lost-page", CLUSTER, |stage| Box::pin(lost_page(stage))),
     story("replaced-record", CLUSTER, |stage| Box::pin(replaced_record(stage))),
@@ -535,5 +544,55 @@ async fn stop_short_of_files(stage: &Stage) {
         }
         stage.cluster.start(1);
     }
+    stage.judge(partition).await;
+}
+
+/// The last leader deletes records that it has not flushed, and then loses them in a power failure.
+async fn deletion_and_power_failure(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    stage.write_sized(partition, 2, 100, PATIENCE).await;
+    stage.cluster.stop(1).await;
+    stage.cluster.stop(2).await;
+    disk::flush_all(&stage.cluster.folder(3)).expect("the folder of a node");
+    stage.write_sized(partition, 3, 100, PATIENCE).await;
+    Admin::new(stage.history.clone()).delete_below(partition, 5).await;
+    stage.cluster.kill(3).await;
+    lose_unflushed_changes(&stage.cluster.folder(3).join(partition.to_string())).expect("the folder of a partition");
+    disk::note_loss(3);
+    stage.cluster.start(3);
+    stage.write_sized(partition, 1, 100, PATIENCE).await;
+    stage.judge(partition).await;
+}
+
+/// While all brokers are stopped, each gives up the log dir of a partition, whose folder is moved to the other log dir.
+async fn folders_moved_by_hand(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.write(partition, 5).await;
+    stage.let_lead(3).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+        let mut dirs = log_dirs::all(broker);
+        dirs.sort_by_key(|dir| dir.join(partition.to_string()).exists());
+        log_dirs::merge(&dirs[1], &dirs[0]).expect("the folders of a node that does not run");
+    }
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// A leader dies with a record that nobody has copied. Records are deleted before it returns, and nothing is written afterwards.
+async fn deletion_while_leader_is_away(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(3).await;
+    stage.write_sized(partition, 5, 100, PATIENCE).await;
+    [1, 2].into_iter().for_each(|follower| net::cut(3, follower));
+    stage.write_sized(partition, 1, 100, Duration::from_millis(300)).await;
+    stage.cluster.kill(3).await;
+    net::mend_all();
+    sleep(Duration::from_secs(10)).await;
+    Admin::new(stage.history.clone()).delete_below(partition, 3).await;
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
     stage.judge(partition).await;
 }

@@ -4,6 +4,7 @@ use crate::record::compress;
 use crate::record::compress::Codec;
 use crate::record::header::{BatchHeader, HEADER_SIZE};
 use crate::record::reader::{Record, RecordFault, read_record};
+use crate::types::Offset;
 use std::borrow::Cow;
 
 /// A complete batch: its header, and its records as they were received.
@@ -73,6 +74,22 @@ impl<'a> Batch<'a> {
 /// Iterates over the complete batches at the beginning of `bytes`. `rest` returns the bytes after them.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { rest: bytes }
+}
+
+/// Like `batches`, for records that were read from a log at offset `from`. No checksum covers the base offset, so a batch after
+/// a gap is returned only if the next one confirms it. The first batch needs no successor, because the log has checked it. So the
+/// caller can always read again from where this ends.
+pub fn confirmed_batches(bytes: &[u8], from: Offset) -> impl Iterator<Item = Batch<'_>> {
+    let (mut all, mut previous_end) = (batches(bytes), None);
+    std::iter::from_fn(move || {
+        let batch = all.next()?;
+        let is_first = previous_end.is_none();
+        let claimed = previous_end.unwrap_or(from)..batch.header.next_offset();
+        previous_end = Some(claimed.end);
+        let is_confirmed =
+            || Batch::parse(all.rest).map_or(is_first, |next| !claimed.contains(&next.header.base_offset));
+        (batch.header.base_offset <= claimed.start || is_confirmed()).then_some(batch)
+    })
 }
 
 /// Iterator over the batches in a buffer.

@@ -11,7 +11,7 @@ use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
 use ottla_base::blocking::Attempt;
-use ottla_base::record::batch::{Batch, batches};
+use ottla_base::record::batch::{Batch, confirmed_batches};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE, MAGIC};
 use ottla_base::record::validate;
 use ottla_base::record::validate::{Accepted, Origin, Rejection};
@@ -189,7 +189,7 @@ impl Log {
 
     /// Appends batches that were fetched from the leader, with the offsets and leader epochs they already have. Batches
     /// with an epoch above `leader_epoch` were written by a newer leader that this replica does not follow yet. They
-    /// are not appended. Returns the last offset that was appended, if any.
+    /// are not appended. Neither are those whose offsets may be damaged: see `confirmed_batches`. Returns the last offset that was appended, if any.
     pub fn append_as_follower(
         &self,
         records: &Bytes,
@@ -202,7 +202,7 @@ impl Log {
         self.usable()?;
         self.make_room_for(records.len() as u64, &mut writer);
         let mut last = None;
-        for batch in batches(records) {
+        for batch in confirmed_batches(records, self.end_offset()) {
             self.check_replicated(&batch)?;
             if batch.header.leader_epoch > leader_epoch {
                 break;

@@ -8,7 +8,7 @@ use ottla_base::locks::atomic::Ordering;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, Timestamp};
 use std::io;
-use tracing::warn;
+use tracing::{error, warn};
 
 impl Log {
     /// The first offset from which records may be missing or damaged. The replica must not claim to have anything from
@@ -32,7 +32,28 @@ impl Log {
     pub fn doubt(&self, from: Offset) -> io::Result<()> {
         note_doubt(&self.folder, from)?;
         self.has_lost_records.store(true, Ordering::Release);
+        self.first_lost.store(from, Ordering::Release);
         self.doubtful.store(from, Ordering::Release);
+        Ok(())
+    }
+
+    /// Marks the log as doubtful from its end on, unless it is doubtful already. Returns `false` if that fails.
+    pub fn doubt_end(&self) -> bool {
+        if self.doubtful_from().is_some() {
+            return true;
+        }
+        let doubted = self.doubt(self.end_offset());
+        doubted
+            .inspect_err(|error| error!("{} cannot be marked as doubtful: {error}", self.name))
+            .is_ok()
+    }
+
+    /// Call this when the records below `start` were deleted on purpose. They are no longer missing, and must not be copied again.
+    pub(crate) fn forget_doubt_below(&self, start: Offset) -> io::Result<()> {
+        if self.doubtful_from().is_some_and(|from| from < start) {
+            note_doubt(&self.folder, start.max(self.first_lost.load(Ordering::Acquire)))?;
+            self.doubtful.store(start, Ordering::Release);
+        }
         Ok(())
     }
 
@@ -51,10 +72,13 @@ impl Log {
         );
         may_take_long(|| {
             // A log that only lacks its topic id may belong to another topic.
-            if self.lost_end().is_none() && self.has_lost_records() {
-                self.truncate_to_copy(from, now)
-            } else {
+            if self.is_empty_from(from) || !self.has_lost_records() {
                 self.truncate_to(from, now)
+            } else if from > 0 && from <= self.log_start() {
+                // The damage may lie among deleted records. So the first segment is not read, and the producers are forgotten.
+                self.truncate_fully_to_copy(from, now)
+            } else {
+                self.truncate_to_copy(from, now)
             }
         })?;
         self.guarded(self.trust_all())
@@ -65,9 +89,13 @@ impl Log {
     /// followers cannot read past the gap, and this replica would later truncate everything written since.
     pub fn lead(&self, now: Timestamp) {
         self.is_end_unproven.store(false, Ordering::Relaxed);
-        if self.lost_end().is_some()
-            && let Err(rejection) = self.copy_again(now)
-        {
+        let Some(end) = self.lost_end() else { return };
+        warn!(
+            "{}: records are missing or damaged from offset {end} on; the log continues from there",
+            self.name
+        );
+        let cut = may_take_long(|| self.truncate_to(end, now));
+        if let Err(rejection) = cut.and_then(|()| self.guarded(self.trust_all())) {
             warn!("{}: {}", self.name, rejection.message);
         }
     }
@@ -77,13 +105,16 @@ impl Log {
         self.lost_end().unwrap_or_else(|| self.end_offset())
     }
 
-    /// The doubtful offset, if no records are left after it.
-    fn lost_end(&self) -> Option<Offset> {
-        let from = self.doubtful_from()?;
+    /// The first missing or damaged record, if no records are left after it.
+    pub fn lost_end(&self) -> Option<Offset> {
+        let from = self.doubtful_from()?.max(self.first_lost.load(Ordering::Acquire));
+        self.is_empty_from(from).then_some(from)
+    }
+
+    fn is_empty_from(&self, from: Offset) -> bool {
         let segments = self.segments();
         let mut rest = segments.iter().skip(segment_of(&segments, from));
-        let is_empty = rest.all(|segment| matches!(segment.locate(from, segment.size()), Ok(None)));
-        is_empty.then_some(from)
+        rest.all(|segment| matches!(segment.locate(from, segment.size()), Ok(None)))
     }
 
     /// Marks the log as complete again, because the doubtful records were truncated.

@@ -261,6 +261,14 @@ impl Opening<'_> {
         self.check_lists(&segments, trusted, &inventory, (&snapshots, &producers))?;
         self.mend_txn_indexes(&segments[..trusted], &snapshots)?;
         let cut = epochs.truncate_end(end_offset.saturating_add(1));
+        let filled = segments.iter().rposition(|segment| segment.size() > 0).unwrap_or(0);
+        if cut
+            && let Some((_, epoch)) = self.clean_end(segments.get(..=filled).unwrap_or_default())?
+            && epochs.latest().unwrap_or(-1) < epoch
+        {
+            self.warn("leader-epoch-checkpoint does not fit the log and is made anew".into());
+            epochs = recover::epochs_of(&segments)?;
+        }
         if cut || self.epochs_are_new || epochs != before {
             let text = epoch_checkpoint::encode(epochs.entries());
             replace(&self.folder.named(folder::EPOCHS), text.as_bytes(), false)?;
@@ -282,7 +290,9 @@ impl Opening<'_> {
     /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as
     /// proof.
     fn is_whole(&self, bytes: u64) -> bool {
-        self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
+        // After a kill, more bytes prove nothing: the unused part of a preallocated file may hide a loss.
+        let is_enough = |had: Extent| bytes == had.bytes || (self.how.clean && bytes > had.bytes);
+        self.how.extent_at_stop.map_or(self.how.clean, is_enough)
     }
 
     /// Marks the log as doubtful, because records may be missing or damaged from an offset on.
@@ -294,6 +304,8 @@ impl Opening<'_> {
     /// Stores the doubtful offset. That happens before any file is repaired, so that a crash during the repair does not hide
     /// the loss.
     fn store_doubt(&mut self, from: Offset) -> io::Result<()> {
+        // Records that were deleted on purpose are not missing.
+        let from = from.max(self.how.log_start);
         if !self.how.replicated || self.doubtful.is_some_and(|known| known <= from) {
             return Ok(());
         }
@@ -304,7 +316,7 @@ impl Opening<'_> {
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
     fn recall_doubt(&mut self) -> io::Result<()> {
         let stored = self.read_offset(folder::DOUBTFUL)?;
-        self.doubtful = stored.map(|from| from.unwrap_or(self.how.log_start));
+        self.doubtful = stored.map(|from| from.unwrap_or(0).max(self.how.log_start));
         self.may_have_holes = stored.is_some() && self.how.replicated;
         Ok(())
     }
@@ -419,6 +431,7 @@ impl Opening<'_> {
             producers,
             last_snapshot,
             doubtful: self.copied_from(end_offset),
+            first_lost: self.doubtful.map(|from| from.min(end_offset)),
             may_lack_markers,
             now: self.how.now,
         })
@@ -563,7 +576,7 @@ impl Opening<'_> {
             return Ok((!is_whole).then_some(last));
         }
         let flushed = segment_of(segments, self.how.recovery_point);
-        if !self.how.replicated || self.how.extent_at_stop.is_some() {
+        if !self.how.replicated || self.is_whole(bytes_of(segments)) {
             return Ok(Some(flushed));
         }
         let shortened = self.first_shortened(segments.get(..=flushed).unwrap_or(segments))?;
@@ -677,8 +690,12 @@ impl Opening<'_> {
     /// Scans the segments from index `first` on, notes any loss, and only then repairs the files. Returns the log end
     /// offset.
     fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
-        let recovery_point = self.how.recovery_point;
+        let mut recovery_point = self.how.recovery_point;
         let scanned = recover::scan_all(segments, first, recovery_point, self.settings, replay)?;
+        if recovery_point == self.how.log_start {
+            // The deleted records may never have been flushed, so the files may end before the log begins.
+            recovery_point = recovery_point.min(scanned.end());
+        }
         let (trusted, looked_through) = segments.split_at(first.min(segments.len()));
         let has_shrunk = self.has_shrunk(bytes_of(trusted) + scanned.bytes());
         let lost = scanned.doubtful_from(looked_through, recovery_point, |closed, next| {

@@ -276,10 +276,13 @@ impl Log {
             let Some((position, header)) = segment.locate(from, size)? else {
                 continue;
             };
+            let next_base = segments.get(index + 1).map_or(view.end, |next| next.base_offset);
+            if header.base_offset != from && segment.overlaps_next(position, &header, size, next_base)? {
+                return Err(ReadError::Corrupt);
+            }
             if header.base_offset >= up_to {
                 break;
             }
-            let next_base = segments.get(index + 1).map_or(view.end, |next| next.base_offset);
             // Only in the segment that holds `up_to` does the read have to end early.
             let limit = if up_to >= next_base {
                 size

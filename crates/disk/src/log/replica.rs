@@ -120,6 +120,8 @@ pub struct Log {
     /// The first offset from which records may be missing or damaged. They are copied again from another replica.
     /// `i64::MAX` if the log is complete.
     pub(super) doubtful: AtomicI64,
+    /// The first missing or damaged record of a doubtful log. A compacted log may be doubtful from an earlier offset on.
+    pub(super) first_lost: AtomicI64,
     /// Transactions that began below this offset are held: see `hold_transactions`.
     held_below: AtomicI64,
     may_lack_markers: AtomicBool,
@@ -174,6 +176,7 @@ pub(crate) struct Beginning {
     pub last_snapshot: Offset,
     /// The first offset from which records may be missing or damaged.
     pub doubtful: Option<Offset>,
+    pub first_lost: Option<Offset>,
     /// Whether transaction markers may have been lost.
     pub may_lack_markers: bool,
     pub now: Timestamp,
@@ -234,6 +237,7 @@ impl Log {
             producers: Producers::default(),
             last_snapshot: start,
             doubtful: None,
+            first_lost: None,
             may_lack_markers: false,
             now,
         };
@@ -279,6 +283,7 @@ impl Log {
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
+            first_lost: AtomicI64::new(from.first_lost.unwrap_or(0)),
             held_below: AtomicI64::new(NOTHING_HELD),
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
             is_end_unproven: AtomicBool::new(false),

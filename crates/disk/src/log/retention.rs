@@ -44,6 +44,11 @@ impl Log {
         if start > self.log_start() {
             self.cut_start(writer, start)?;
         }
+        if let Some(last) = gone.last().filter(|_| self.doubtful_from().is_some()) {
+            // Records that are missing after the last deleted one may not have expired yet.
+            let is_complete = matches!(last.locate(start - 1, last.size()), Ok(Some(_)));
+            self.forget_doubt_below(if is_complete { start } else { last.base_offset })?;
+        }
         self.forget_extent();
         self.set_segments(kept.to_vec());
         writer.folder_changed = true;
@@ -120,9 +125,9 @@ fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::
         return Ok(false);
     }
     let mut latest = segment.largest()?.timestamp;
-    if latest < 0 {
-        // No record has a timestamp, so the file's modification time counts.
-        latest = segment.modified()?;
+    if latest < 0 || segment.may_hide_timestamps() {
+        // No record has a timestamp, or the latest ones cannot be read. Then the file's modification time counts.
+        latest = latest.max(segment.modified()?);
     }
     Ok(now.saturating_sub(latest) > settings.retention_ms)
 }

@@ -53,10 +53,15 @@ impl Log {
         }
         {
             let writer = self.writer();
-            if before <= self.log_start() {
+            let is_new = before > self.log_start();
+            if is_new {
+                self.cut_start(&writer, before)?;
+            }
+            // Even if the log begins later, because it may have lost its first segments.
+            self.forget_doubt_below(before)?;
+            if !is_new {
                 return Ok(self.log_start());
             }
-            self.cut_start(&writer, before)?;
         }
         // Flushed without the writer lock, so that reads and writes can go on.
         replace::sync_file(&self.folder.named(folder::START))?;
@@ -70,7 +75,7 @@ impl Log {
         if to <= self.log_start() || to > self.end_offset() {
             return Ok(());
         }
-        self.guarded(self.cut_start(&writer, to))
+        self.guarded(self.cut_start(&writer, to).and_then(|()| self.forget_doubt_below(to)))
     }
 
     /// Moves the log start offset, first in the leader epochs and then in memory. Retention removes the segments below

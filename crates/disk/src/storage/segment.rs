@@ -60,6 +60,8 @@ struct WriterState {
     since_index: u64,
     /// The largest timestamp so far, with the last offset of its batch. `None` if it was not looked up yet.
     largest: Option<TimeEntry>,
+    /// Whether the search for `largest` has ended at damage.
+    has_met_damage: bool,
     /// Timestamp of the last entry in the time index.
     last_indexed: Timestamp,
     /// The largest timestamp of the first batch; `segment.ms` counts from it.
@@ -119,6 +121,7 @@ impl Segment {
                     timestamp: NO_TIMESTAMP,
                     offset: base_offset,
                 }),
+                has_met_damage: false,
                 last_indexed: NO_TIMESTAMP,
                 first_timestamp: None,
                 dirty: false,
@@ -309,6 +312,18 @@ impl Segment {
         }
     }
 
+    /// Whether a batch claims offsets of the batch after it, or offsets from `until` on. No checksum covers the base offset, so
+    /// this is the only sign of a flipped bit in it. `end` is the readable size of the file.
+    pub fn overlaps_next(&self, position: u64, header: &BatchHeader, end: u64, until: Offset) -> io::Result<bool> {
+        let after = position + header.size().unwrap_or(HEADER_SIZE) as u64;
+        let is_fenced = || self.damage().iter().any(|damage| damage.from == after);
+        if header.next_offset() > until || after + HEADER_SIZE as u64 > end || is_fenced() {
+            return Ok(header.next_offset() > until);
+        }
+        let next = self.header_at(&*self.file()?, after)?;
+        Ok(next.is_some_and(|next| next.base_offset < header.next_offset()))
+    }
+
     /// Marks the damaged bytes at `offset`, so that readers get an error there. Everything before `offset` must be
     /// readable. Returns the offset of the next intact batch, or `until` if none follows in this segment.
     pub fn fence(&self, offset: Offset, until: Offset) -> io::Result<Offset> {
@@ -329,7 +344,11 @@ impl Segment {
             }
             match scan.advance()? {
                 Scanned::End => return Ok(until),
-                Scanned::Batch { position, header } if scan.is_intact(position, &header)? => {
+                Scanned::Batch { position, header }
+                    if scan.is_intact(position, &header)?
+                        && (header.base_offset == next_offset
+                            || !self.overlaps_next(position, &header, end, until)?) =>
+                {
                     if header.last_offset() >= offset {
                         return Ok(header.base_offset.max(offset));
                     }
@@ -365,11 +384,16 @@ impl Segment {
 
     /// Whether an entry of the offset index matches the batch at its position.
     pub fn is_batch_at(&self, file: &File, entry: &OffsetEntry) -> io::Result<bool> {
-        let mut header = [0; HEADER_SIZE];
-        let read = read_on(Thread::MayServeClients, file, &mut header, u64::from(entry.position))?;
-        let header = BatchHeader::parse(&header);
-        let found = header.filter(|header| read == HEADER_SIZE && header.is_plausible(self.base_offset));
+        let found = self.header_at(file, u64::from(entry.position))?;
         Ok(found.is_some_and(|header| header.last_offset() == entry.last_offset))
+    }
+
+    /// `None` if the bytes at this position cannot be the header of a batch in this segment.
+    fn header_at(&self, file: &File, position: u64) -> io::Result<Option<BatchHeader>> {
+        let mut header = [0; HEADER_SIZE];
+        let read = read_on(Thread::MayServeClients, file, &mut header, position)?;
+        let header = BatchHeader::parse(&header);
+        Ok(header.filter(|header| read == HEADER_SIZE && header.is_plausible(self.base_offset)))
     }
 
     /// Bytes `from..to` of the `.log` file. Opens the file now, because an error can no longer be reported once the
@@ -407,6 +431,17 @@ impl Segment {
         Ok(self.learn(found))
     }
 
+    /// Whether the segment may have records that are later than `largest`, in or behind damage.
+    pub fn may_hide_timestamps(&self) -> bool {
+        let has_met_damage = self.state().has_met_damage;
+        has_met_damage || !self.damage().is_empty()
+    }
+
+    fn note_walk(&self, walked: Result<(), SegmentError>) -> io::Result<()> {
+        self.state().has_met_damage |= matches!(walked, Err(SegmentError::Broken { .. }));
+        readable(walked)
+    }
+
     /// Stores the result of a lookup, unless an append has set the value meanwhile.
     fn learn(&self, (largest, last_indexed): (TimeEntry, Timestamp)) -> TimeEntry {
         let mut state = self.state();
@@ -431,7 +466,7 @@ impl Segment {
             }
             true
         });
-        readable(walked)?;
+        self.note_walk(walked)?;
         Ok((largest, last_indexed))
     }
 
@@ -452,7 +487,7 @@ impl Segment {
             builder.add(position, header);
             true
         });
-        readable(walked)?;
+        self.note_walk(walked)?;
         self.adopt_indexes(builder, true)
     }
 

@@ -7,11 +7,11 @@
 use crate::replication::partition::Partition;
 use bytes::Bytes;
 use ottla_base::machine::{Machine, Written};
-use ottla_base::record::batch::{Batch, batches};
+use ottla_base::record::batch::{Batch, confirmed_batches};
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{Offset, ProducerId};
 use ottla_disk::log::ReadError;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic;
 use std::panic::AssertUnwindSafe;
 use tracing::error;
@@ -69,16 +69,23 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     };
     let end = log.end_offset();
     let mut next = log.log_start();
+    // The producers with pending records, and whether damage came after them.
+    let mut open: BTreeMap<ProducerId, bool> = BTreeMap::new();
     while next < end {
         let before = next;
         let read = log.read(next, CHUNK_BYTES, true, end);
         match read.and_then(|slice| Ok((slice.bytes()?, slice))) {
             Ok((bytes, slice)) => {
-                // The checksum does not cover offsets. A flipped bit in one must not make the replay skip segments.
+                // A flipped bit in an offset must not make the replay skip segments.
                 let limit = slice.next_segment().unwrap_or(end);
                 // Nothing after a damaged batch is used, because its length may be wrong.
-                for batch in batches(&bytes).take_while(Batch::is_intact) {
+                for batch in confirmed_batches(&bytes, before).take_while(Batch::is_intact) {
                     show(partition, &batch, &mut apply);
+                    if batch.header.is_control() {
+                        open.remove(&batch.header.producer_id);
+                    } else if batch.header.is_transactional() {
+                        open.insert(batch.header.producer_id, false);
+                    }
                     next = batch.header.next_offset().min(limit).max(next);
                 }
             }
@@ -117,8 +124,17 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 .filter(|aborted| (before..next).contains(&aborted.last_offset))
             {
                 apply(lost.last_offset, Event::Ended(lost.producer_id, false));
+                open.remove(&lost.producer_id);
             }
+            open.values_mut().for_each(|precedes_damage| *precedes_damage = true);
         }
+    }
+    // If the log knows that such a transaction has ended, its commit marker was in the damage.
+    for (_, ongoing) in log.ongoing_transactions() {
+        open.remove(&ongoing);
+    }
+    for (producer, _) in open.into_iter().filter(|(_, precedes_damage)| *precedes_damage) {
+        apply(end, Event::Ended(producer, true));
     }
     Ok(())
 }
@@ -153,5 +169,63 @@ fn show<R: Written>(partition: &Partition, batch: &Batch<'_>, apply: &mut impl F
     });
     if let Err(fault) = walked {
         leave_out(partition, at, &format!("{fault}, and what follows it in its batch"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::brokers::Brokers;
+    use ottla_base::clock::ManualClock;
+    use ottla_base::record::build::{BatchBuilder, BatchSpec};
+    use ottla_base::record::compress::Compression;
+    use ottla_base::record::control::EndMarker;
+    use ottla_base::system::Scratch;
+    use ottla_base::types::Uuid;
+    use ottla_decisions::group::Groups;
+    use ottla_disk::log::{Log, LogLocation};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_transaction_ends_as_it_did_even_if_its_marker_is_damaged() {
+        for commit in [true, false] {
+            let folder = Scratch::make().unwrap();
+            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+            let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
+            let spec = |base_offset, producer_id| BatchSpec {
+                base_offset,
+                producer_id,
+                producer_epoch: 0,
+                base_sequence: 0,
+                transactional: true,
+                ..BatchSpec::default()
+            };
+            // The transaction of producer 6 stays open.
+            for (offset, producer) in [(0, 6), (1, 7)] {
+                let mut batch = BatchBuilder::new(spec(offset, producer));
+                batch.push(0, None, None, &[]);
+                log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+            }
+            let marker = EndMarker {
+                commit,
+                coordinator_epoch: 0,
+                timestamp: 0,
+            };
+            log.append_as_follower(&marker.batch(spec(2, 7)), 0, 0).unwrap();
+            let path = log.path().join("00000000000000000000.log");
+            let mut bytes = std::fs::read(&path).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
+            std::fs::write(path, bytes).unwrap();
+            let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
+            let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+            let mut ended = Vec::new();
+            let note = |_, event: Event<'_, <Groups as Machine>::Record>| {
+                if let Event::Ended(producer, committed) = event {
+                    ended.push((producer, committed));
+                }
+            };
+            replay(&partition, note).unwrap();
+            assert_eq!(ended, [(7, commit)]);
+        }
     }
 }

@@ -8,9 +8,9 @@ use crate::replication::traffic::Topics;
 use ottla_base::clock::{SharedClock, Uptime};
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
-use ottla_decisions::metadata::Image;
+use ottla_decisions::metadata::{Image, MetadataVersion};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tokio::sync::Notify;
 
 /// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
@@ -25,6 +25,7 @@ pub struct Brokers {
     /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
     /// lagging.
     longest_lag_ms: AtomicI64,
+    can_step_aside: AtomicBool,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
@@ -46,6 +47,7 @@ impl Brokers {
             clock,
             active: RwLock::default(),
             longest_lag_ms: AtomicI64::new(i64::MAX),
+            can_step_aside: AtomicBool::new(true),
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
@@ -73,6 +75,17 @@ impl Brokers {
 
     pub(crate) fn set_longest_lag(&self, milliseconds: i64) {
         self.longest_lag_ms.store(milliseconds, Ordering::Relaxed);
+    }
+
+    /// Whether a leader can make way for another replica. It does that by reporting its log dir as lost, which old metadata
+    /// versions do not support.
+    pub(crate) fn can_step_aside(&self) -> bool {
+        self.can_step_aside.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_metadata_version(&self, version: Option<MetadataVersion>) {
+        let has_log_dirs = version.is_none_or(MetadataVersion::directory_assignment);
+        self.can_step_aside.store(has_log_dirs, Ordering::Relaxed);
     }
 
     /// Whether a fetch may check this many bytes for damage now.

@@ -73,7 +73,7 @@ enum Verdict {
 impl Comparison {
     fn new(log: &Log, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
         let end = log.end_as_leader();
-        let certain = log.doubtful_from().unwrap_or(end);
+        let certain = log.lost_end().or(log.doubtful_from()).unwrap_or(end);
         let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
         Comparison {
             leader_epoch,
@@ -176,7 +176,8 @@ impl Partition {
         );
         let is_last_resort = is_unclean || (known.last_known_leaders.contains(&own) && !known.may_be_elected(own));
         let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
-        if known.leader != own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
+        let can_hand_over = known.replicas.len() > 1 && self.brokers.can_step_aside();
+        if known.leader != own || !can_hand_over || !holds(Rule::CompareLogEnds) {
             held.comparison = None;
             return;
         }
@@ -189,7 +190,7 @@ impl Partition {
             error!("{}-{} cannot use its old segments: {error}", self.topic, self.index);
         }
         if lacks {
-            self.doubt_end(&held.log);
+            held.log.doubt_end();
         }
         // Any other unclean election was asked for, so the missing replicas are not waited for.
         let is_unproven = (was_last_resort || (held.log.is_end_unproven() && !is_unclean)) && known.isr.len() == 1;
@@ -339,7 +340,7 @@ impl Partition {
 
     /// Proposes the follower for the ISR. Once it is in, this replica steps aside because its log is doubtful.
     fn hand_over(&self, held: &Held, fetch: &FollowerFetch) {
-        let (Some(leader), true) = (&held.leader, self.doubt_end(&held.log)) else {
+        let (Some(leader), true) = (&held.leader, held.log.doubt_end()) else {
             return;
         };
         warn!(
@@ -361,16 +362,6 @@ impl Partition {
             leader.refuse_below(best_end, self.brokers.now());
             self.advance(held, &leader);
         }
-    }
-
-    /// Marks a log as doubtful from its end on, unless it is doubtful already. Returns `false` if that fails.
-    fn doubt_end(&self, log: &Log) -> bool {
-        let doubted = log
-            .doubtful_from()
-            .map_or_else(|| log.doubt(log.end_offset()), |_| Ok(()));
-        doubted
-            .inspect_err(|error| error!("{}-{} cannot be marked as doubtful: {error}", self.topic, self.index))
-            .is_ok()
     }
 }
 

@@ -15,17 +15,35 @@ use ottla_schema::file_range::FileRange;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 use tracing::warn;
 
 /// How many bytes are read at a time to check that a range can be read.
 const PIECE: usize = 64 << 10;
 
+/// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each other's
+/// note; a reader that is stuck will ask again.
+pub(super) struct LastFetched([AtomicI64; 4]);
+
+impl LastFetched {
+    pub fn new() -> LastFetched {
+        LastFetched([const { AtomicI64::new(-1) }; 4])
+    }
+
+    /// Notes a fetch, and returns whether its offset was noted already. It replaces the next lower offset, which is most likely
+    /// that of the same reader. So a reader that makes progress does not push out one that is stuck.
+    fn repeats(&self, offset: Offset) -> bool {
+        let noted = self.0.iter().map(|slot| (slot.load(Ordering::Relaxed), slot));
+        let nearest = noted.max_by_key(|(noted, _)| (*noted <= offset, *noted));
+        nearest.is_some_and(|(_, slot)| slot.swap(offset, Ordering::Relaxed) == offset)
+    }
+}
+
 impl Partition {
     /// Call this if the log of a leader is damaged at an offset. If another replica is in sync, that one will take over,
     /// and this one will copy the records again. Returns `false` if there is none.
     pub(crate) fn step_aside(&self, damaged: Offset) -> io::Result<bool> {
-        if !self.has_followers_in_sync() {
+        if !self.has_followers_in_sync() || !self.brokers.can_step_aside() {
             return Ok(false);
         }
         let log = self.log();
@@ -57,13 +75,13 @@ impl Partition {
         }
     }
 
-    /// Whether this fetch repeats the previous one, and the committed records in `range` are damaged.
+    /// Whether this fetch repeats a recent one, and the committed records in `range` are damaged.
     pub(super) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
-        let is_repeated = offset < log.high_watermark() && self.last_fetched.swap(offset, Ordering::Relaxed) == offset;
+        let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
         is_repeated
             && self.has_followers_in_sync()
             && self.brokers.may_check(range.length)
-            && may_take_long(|| is_unreadable(range) || has_wrong_checksum(log, offset))
+            && may_take_long(|| is_unreadable(range) || is_damaged(log, offset))
     }
 
     /// Whether this broker leads, and complete replicas may still join the ISR.
@@ -95,7 +113,10 @@ impl Held {
     }
 
     fn awaits_repair(&self, brokers: &Brokers) -> bool {
-        self.log.doubtful_from().is_some() && self.expects_followers(brokers) && holds(Rule::AwaitRepair)
+        self.log.doubtful_from().is_some()
+            && brokers.can_step_aside()
+            && self.expects_followers(brokers)
+            && holds(Rule::AwaitRepair)
     }
 
     fn expects_followers(&self, brokers: &Brokers) -> bool {
@@ -116,10 +137,14 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-fn has_wrong_checksum(log: &Log, offset: Offset) -> bool {
+/// Whether the batch at this offset has a wrong checksum, or a leader epoch that is yet to come. No checksum covers that field.
+fn is_damaged(log: &Log, offset: Offset) -> bool {
     let slice = log.read(offset, 1, true, log.end_offset()).ok();
     let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
-    batches(&bytes).next().is_some_and(|batch| !batch.is_intact())
+    let is_too_new = |epoch| log.latest_epoch().is_some_and(|latest| epoch > latest);
+    batches(&bytes)
+        .next()
+        .is_some_and(|batch| !batch.is_intact() || is_too_new(batch.header.leader_epoch))
 }
 
 #[cfg(test)]
@@ -134,6 +159,42 @@ mod tests {
     const EIO: i32 = 5;
     const EMFILE: i32 = 24;
 
+    fn partition() -> (Scratch, Partition) {
+        let folder = Scratch::make().unwrap();
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
+        let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
+        (folder, Partition::new("t".into(), Uuid::ONE, 0, log, brokers))
+    }
+
+    #[test]
+    fn a_repeated_fetch_is_noticed_among_those_of_other_readers() {
+        let fetched = LastFetched::new();
+        let rounds = (0..3).map(|round| {
+            for step in round * 100..(round + 1) * 100 {
+                assert!(!fetched.repeats(1_000 + step) && !fetched.repeats(5_000 + step));
+            }
+            fetched.repeats(300)
+        });
+        assert_eq!(Vec::from_iter(rounds), [false, true, true]);
+    }
+
+    #[test]
+    fn a_doubtful_leader_serves_if_the_metadata_version_does_not_let_it_step_aside() {
+        use metadata::MetadataVersion;
+        for (version, serves) in [(MetadataVersion::MINIMUM, true), (MetadataVersion::DEFAULT, false)] {
+            let (_folder, partition) = partition();
+            partition.brokers.set_metadata_version(Some(version));
+            partition.log().doubt_end();
+            partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2]));
+            assert_eq!(
+                partition.held().accepts_writes(&partition.brokers),
+                serves,
+                "{version:?}"
+            );
+        }
+    }
+
     #[test]
     fn a_leader_steps_aside_after_a_bad_sector_if_another_replica_is_in_sync() {
         for (errno, isr, steps_aside) in [
@@ -141,15 +202,11 @@ mod tests {
             (EIO, vec![1], false),
             (EMFILE, vec![1, 2], false),
         ] {
-            let folder = Scratch::make().unwrap();
-            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
-            let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
-            let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
-            let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+            let (_folder, partition) = partition();
             partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], isr));
             let code = partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
             assert_eq!(code == ErrorCode::NotLeaderOrFollower, steps_aside, "{errno}");
-            assert_eq!(log.doubtful_from().is_some(), steps_aside, "{errno}");
+            assert_eq!(partition.log().doubtful_from().is_some(), steps_aside, "{errno}");
         }
     }
 }

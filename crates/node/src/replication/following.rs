@@ -12,7 +12,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 use tracing::warn;
@@ -27,8 +27,10 @@ const MOST_REFUSALS: u32 = 10;
 
 /// State of a follower between the responses of its leader. The epochs are -1 at first.
 pub(super) struct FollowerMemory {
-    /// How often it has begun with an empty log since it was last in sync.
+    /// How often it has begun with an empty log since it was last in sync, and with the present leader.
     pub copies_begun: AtomicU32,
+    /// The broker that has led last.
+    leader: AtomicI32,
     /// How often it has refused a gap since it was last in sync.
     pub gaps_refused: AtomicU32,
     /// The leader epoch in which it has last compared the start of its empty log with the leader's.
@@ -43,10 +45,19 @@ impl FollowerMemory {
     pub fn new() -> FollowerMemory {
         FollowerMemory {
             copies_begun: AtomicU32::new(0),
+            leader: AtomicI32::new(-1),
             gaps_refused: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
             end_checked_in: AtomicI32::new(-1),
             ahead_in: AtomicI32::new(-1),
+        }
+    }
+
+    /// Each broker compacts on its own. So a new leader may have removed tombstones and markers for records that the
+    /// previous one has sent only a moment ago, and a copy that is under way does not count as recent any more.
+    pub fn note_leader(&self, leader: NodeId) {
+        if leader >= 0 && self.leader.swap(leader, Ordering::Relaxed) != leader {
+            self.copies_begun.store(0, Ordering::Relaxed);
         }
     }
 }

@@ -19,6 +19,7 @@ use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
 use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, LoadReport, LogDirs, LogSettings, Move};
+use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -136,12 +137,20 @@ impl Hosting {
             settings: SettingsOf::new(image, config),
         };
         let mut report = self.dirs.load(&known, config.recovery_threads(), now);
-        report.doubtful.extend(self.adopt_orphans(image));
+        let adopted = self.adopt_orphans(image);
         self.await_offline_dirs(image);
-        let gone = self.gone(image);
-        report.doubtful.extend(gone);
         let outdated = self.maybe_outdated(image);
-        report.doubtful.extend(&outdated);
+        let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect();
+        // A log that is known to lack records may be truncated already, and must not pass for one that is not.
+        for replica in adopted
+            .iter()
+            .chain(&outdated)
+            .filter(|replica| !known_losses.contains(replica))
+        {
+            self.doubt_end(image, *replica);
+            report.doubtful.push(*replica);
+        }
+        report.doubtful.extend(self.gone(image));
         // A partition with a single replica has nowhere to copy its records from.
         let has_others = |known: &metadata::Partition| known.replicas.len() > 1;
         report
@@ -169,6 +178,19 @@ impl Hosting {
         self.brokers.placements.lack(report.doubtful.iter().copied());
         self.brokers.placements.note_outdated(&outdated);
         report
+    }
+
+    /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the other
+    /// replicas even if they are in the same state (`placements.rs`).
+    fn doubt_end(&self, image: &Image, (topic_id, index): (Uuid, PartitionId)) {
+        let Some(topic) = image.topic_by_id(topic_id) else {
+            return;
+        };
+        if topic.partition(index).is_some_and(|known| known.replicas.len() > 1)
+            && let Some(log) = self.dirs.get(&topic.name, index)
+        {
+            log.doubt_end();
+        }
     }
 
     /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record,
@@ -366,6 +388,7 @@ impl Hosting {
         }
         let broker = live.current();
         self.brokers.set_longest_lag(broker.replica_lag_time_max_ms());
+        self.brokers.set_metadata_version(image.metadata_version());
         self.brokers.throttles.follow(self.node_id, image, changes, broker);
         // Brokers come before partitions, because partition leaders use the list of active brokers.
         if !changes.brokers.is_empty() {
@@ -435,14 +458,15 @@ impl Hosting {
     }
 
     /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its copy.
-    /// That happens if a move fails while its report is on the way.
+    /// That happens if a move fails, or the replica becomes complete again, while a report is on the way.
     fn correct_dir(&self, topic: &Topic, known: &metadata::Partition) {
         let Some(on_record) = known.directory_of(self.node_id) else {
             return;
         };
         let is_own = self.dirs.dirs().iter().any(|dir| dir.id() == Some(on_record));
         let hosted = self.dirs.hosted(&topic.name, known.index);
-        if is_own
+        let is_lost_no_more = on_record == directory::LOST && !self.brokers.placements.lacks(&(topic.id, known.index));
+        if (is_own || is_lost_no_more)
             && hosted.is_some_and(|hosted| hosted.dir.id() != Some(on_record))
             && self.dirs.target_of(&topic.name, known.index) != Some(on_record)
         {

@@ -10,6 +10,7 @@
 
 use crate::replication::brokers::Brokers;
 use crate::replication::comparing::Comparison;
+use crate::replication::damage::LastFetched;
 use crate::replication::following::{FollowerMemory, start_for_followers};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
@@ -30,7 +31,7 @@ use ottla_disk::log::{How, Log, LogSettings, Proof, ReadError, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -46,8 +47,7 @@ pub struct Partition {
     /// Fetches of followers that wait for new records.
     followers_waiting: Waiters,
     pub(super) as_follower: FollowerMemory,
-    /// The offset of the latest fetch of committed records (`damage.rs`).
-    pub(super) last_fetched: AtomicI64,
+    pub(super) last_fetched: LastFetched,
 }
 
 /// State under one lock. Appends wait while the leadership or the log changes.
@@ -163,7 +163,7 @@ impl Partition {
             waiters: Waiters::default(),
             followers_waiting: Waiters::default(),
             as_follower: FollowerMemory::new(),
-            last_fetched: AtomicI64::new(-1),
+            last_fetched: LastFetched::new(),
         }
     }
 
@@ -212,6 +212,7 @@ impl Partition {
         }
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
+        self.as_follower.note_leader(known.leader);
         let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);
         if held.is_in_isr != was_in_isr {

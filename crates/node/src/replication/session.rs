@@ -53,6 +53,15 @@ struct Cached {
 }
 
 impl Cached {
+    fn new(wanted: FetchPartition) -> Cached {
+        Cached {
+            wanted,
+            // No log has these offsets, so the next response includes the partition.
+            high_watermark: -1,
+            log_start_offset: -1,
+        }
+    }
+
     /// Notes the offsets of this response. Returns whether the partition must be included in it.
     fn update(&mut self, answer: &PartitionData) -> bool {
         let records = answer.records.as_ref().is_some_and(|records| !records.is_empty());
@@ -60,8 +69,8 @@ impl Cached {
         let moved = self.high_watermark != answer.high_watermark || self.log_start_offset != answer.log_start_offset;
         let diverging = answer.diverging_epoch.end_offset >= 0;
         self.log_start_offset = answer.log_start_offset;
-        // After an error the partition must be sent again, so the remembered value is reset.
-        self.high_watermark = if failed { -1 } else { answer.high_watermark };
+        // A client ignores the offsets that come with an error or a divergence, so the partition must be sent again.
+        self.high_watermark = if failed || diverging { -1 } else { answer.high_watermark };
         records || failed || moved || diverging || answer.preferred_read_replica >= 0
     }
 }
@@ -104,13 +113,7 @@ impl Partitions {
         match self.get_mut(key) {
             Some(cached) => cached.wanted = wanted,
             None => {
-                let cached = Cached {
-                    wanted,
-                    // No log has these offsets, so the next response includes the partition.
-                    high_watermark: -1,
-                    log_start_offset: -1,
-                };
-                self.push(key.clone(), cached);
+                self.push(key.clone(), Cached::new(wanted));
             }
         }
     }
@@ -380,11 +383,8 @@ impl Sessions {
         let mut partitions = Partitions::default();
         for (key, answer) in answers {
             if let Some(wanted) = wanted.get(key) {
-                let cached = Cached {
-                    wanted: *wanted,
-                    high_watermark: answer.high_watermark,
-                    log_start_offset: answer.log_start_offset,
-                };
+                let mut cached = Cached::new(*wanted);
+                cached.update(answer);
                 partitions.push(key.clone(), cached);
             }
         }

@@ -445,3 +445,110 @@ fn a_leader_that_lacks_records_appends_after_the_last_one_it_has() {
     stopped.world.fill(1);
     assert_eq!(stopped.world.read_from(from).unwrap(), [from]);
 }
+
+#[test]
+fn a_compacted_log_that_has_lost_only_its_end_continues_from_there_as_a_leader() {
+    let mut stopped = stopped(true, true);
+    stopped.world.set(|settings| settings.batches.compacted = true);
+    halve(stopped.logs().last().unwrap());
+    stopped.world.reopen(true, stopped.known);
+    let log = &stopped.world.log;
+    assert_eq!(log.doubtful_from(), Some(0), "a follower copies all of it again");
+    log.lead(NOW);
+    let end = log.end_offset();
+    assert!(0 < end && end < COUNT && log.doubtful_from().is_none());
+    assert_eq!(stopped.world.all_batches(), stopped.whole[..end as usize]);
+}
+
+#[test]
+fn retention_ends_the_doubt_about_a_hole_only_if_later_records_have_expired() {
+    let mut stopped = stopped(true, true);
+    std::fs::remove_file(&stopped.logs()[1]).unwrap();
+    let last_size = stopped.logs().last().unwrap().metadata().unwrap().len() as i64;
+    let world = &mut stopped.world;
+    world.reopen(true, stopped.known);
+    let hole = world.log.doubtful_from().unwrap();
+    world.set(|settings| settings.retention_bytes = last_size);
+    world.log.apply_retention(NOW).unwrap();
+    assert!(world.log.log_start() > hole);
+    assert_eq!(world.log.doubtful_from(), Some(hole));
+    world.set(|settings| settings.retention_ms = 1);
+    world.log.apply_retention(NOW + 10).unwrap();
+    world.log.lead(NOW);
+    assert_eq!((world.log.end_offset(), world.log.doubtful_from()), (COUNT, None));
+}
+
+#[test]
+fn records_behind_a_damaged_header_do_not_expire_with_older_ones() {
+    let mut world = World::with(|settings| settings.retention_ms = 1_000);
+    for timestamp in [NOW - 5_000, NOW, NOW] {
+        world.append(&batch_of(BatchSpec::default(), &[timestamp], 10)).unwrap();
+    }
+    let second = world.all_batches()[0].len() as u64;
+    let known = world.stop();
+    let file = OpenOptions::new()
+        .write(true)
+        .open(world.path("00000000000000000000.log"))
+        .unwrap();
+    world.reopen(true, known);
+    file.write_all_at(&[6], second + 16).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_millis(NOW as u64))
+        .unwrap();
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+    assert_eq!(world.log.apply_retention(NOW + 2_000).unwrap(), 1);
+}
+
+#[test]
+fn the_unused_part_of_a_preallocated_file_does_not_hide_a_lost_segment() {
+    for lost in [0, 1] {
+        let stopped = stopped(false, true);
+        let logs = stopped.logs();
+        let active = OpenOptions::new().write(true).open(logs.last().unwrap()).unwrap();
+        active.set_len(100 * PAGE).unwrap();
+        std::fs::remove_file(&logs[lost]).unwrap();
+        stopped.follow_a_whole_leader(false, "preallocated");
+    }
+}
+
+#[test]
+fn a_leader_epoch_that_seems_to_begin_after_the_log_end_is_found_again() {
+    for clean in [true, false] {
+        let mut world = World::new();
+        world.fill(3);
+        world
+            .log
+            .append(&batch_of(BatchSpec::default(), &[NOW], 10), &How::client(2), NOW)
+            .unwrap();
+        let known = world.stop();
+        std::fs::write(world.path("leader-epoch-checkpoint"), "0\n2\n0 0\n2 9\n").unwrap();
+        world.reopen(clean, known);
+        assert_eq!(
+            (world.log.epoch_at(2), world.log.epoch_at(3)),
+            (Some(0), Some(2)),
+            "{clean}"
+        );
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_a_base_offset_is_neither_copied_nor_skipped() {
+    let mut stopped = stopped(true, true);
+    let path = stopped.logs().remove(0);
+    let mut bytes = std::fs::read(&path).unwrap();
+    let third = 2 * stopped.whole[0].len();
+    bytes[third + 5] ^= 1;
+    std::fs::write(path, &bytes).unwrap();
+    for length in [bytes.len(), third / 2 * 3] {
+        let follower = World::new();
+        follower
+            .log
+            .append_as_follower(&Bytes::copy_from_slice(&bytes[..length]), 0, NOW)
+            .unwrap();
+        assert_eq!(follower.log.end_offset(), 2);
+    }
+    stopped.world.reopen(true, stopped.known);
+    let log = &stopped.world.log;
+    assert!(log.read(2, 1, true, COUNT).is_err_and(|error| error.is_damage()));
+    assert_eq!(log.fence(2).unwrap(), 3);
+    assert_eq!(log.read(3, 1, true, COUNT).unwrap().first_offset, 3);
+}

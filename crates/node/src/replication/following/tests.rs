@@ -7,7 +7,7 @@ use ottla_base::clock::ManualClock;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
 use ottla_base::system::Scratch;
-use ottla_base::types::{NodeId, Uuid};
+use ottla_base::types::Uuid;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
 use ottla_disk::log::{LogLocation, LogSettings};
@@ -112,6 +112,13 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
             // The leader's high watermark is 0, as after a start without its checkpoint.
             let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
             assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
+            partition.follow_metadata(&metadata::Partition {
+                leader: 3,
+                leader_epoch: 2,
+                ..with_isr(&[3])
+            });
+            let end = partition.append_fetched(2, &fetched(15, 0), now).unwrap().end;
+            assert_eq!(end, 0, "but not those of another leader");
         }
     }
 }

@@ -136,7 +136,17 @@ async fn a_log_may_be_outdated_if_the_log_dir_on_record_is_gone() {
     let broker = Broker::start(&folder, &[("one", ONE)], TWO);
     assert_eq!(broker.placed().await, [directory::LOST]);
     after(&broker, directory::LOST, vec![OTHER]).await;
+    // The fetcher does this when the leader has answered.
+    broker.hosting.dirs.get("t", 0).unwrap().copy_again(0).unwrap();
     assert_eq!(after(&broker, directory::LOST, vec![OTHER, NODE]).await, [ONE]);
+}
+
+#[tokio::test]
+async fn a_late_report_of_a_loss_is_corrected() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
+    assert_eq!(broker.placed().await, []);
+    assert_eq!(after(&broker, directory::LOST, vec![OTHER]).await, [ONE]);
 }
 
 #[tokio::test]
