@@ -17,6 +17,8 @@ pub struct CoordinatorInputs {
     pub config: Arc<BrokerConfig>,
     /// Whether the coordinator's partition has enough in-sync replicas to accept records.
     pub is_writable: bool,
+    /// Whether records of that partition were found to be missing or damaged.
+    pub has_lost_records: bool,
 }
 
 impl CoordinatorInputs {

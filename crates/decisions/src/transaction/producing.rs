@@ -38,7 +38,8 @@ impl Transactions {
             return Reply::Refused(aborted.err().unwrap_or(ErrorCode::ConcurrentTransactions));
         }
         let held = begin.held.map(|held| held.epoch);
-        let next = if known.is_exhausted() && held.is_none_or(|held| held == known.producer.epoch) {
+        let is_outdated = held.is_none() && self.outdated.contains(&known.producer.id);
+        let next = if is_outdated || (known.is_exhausted() && held.is_none_or(|held| held == known.producer.epoch)) {
             let Some(fresh) = begin.fresh else {
                 return Reply::NeedsProducerId;
             };

@@ -42,6 +42,8 @@ pub struct Transactions {
     /// How transactions have ended, as far as the log contained it when it was loaded. The entries of a producer are
     /// dropped at its next transaction.
     pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
+    /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
+    pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
     /// `false` while the log is being loaded. Only then does `apply` collect `endings`.
     is_loaded: bool,
 }
@@ -188,6 +190,9 @@ impl Machine for Transactions {
 
     fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {
         self.is_loaded = true;
+        if world.has_lost_records {
+            self.outdated = self.known.values().map(|known| known.producer.id).collect();
+        }
         let turn = &mut Turn::new(world);
         for (id, known) in &self.known {
             if known.state == TransactionStatus::Ongoing

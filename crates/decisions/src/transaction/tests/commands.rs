@@ -424,3 +424,14 @@ fn old_marker_confirmations_do_not_complete_the_next_transaction() {
     driver.told(&markers[1]);
     assert_eq!(driver.state("x"), "CompleteCommit");
 }
+
+#[test]
+fn a_new_producer_gets_a_new_id_once_if_the_log_has_lost_records() {
+    let mut driver = Driver::new();
+    let first = driver.begin("x", None).unwrap();
+    driver.world.has_lost_records = true;
+    driver.reload();
+    let second = driver.begin("x", None).unwrap();
+    assert!(second.id != first.id && second.epoch == 0);
+    assert_eq!(driver.begin("x", None), Ok(after(second, 1)));
+}
