@@ -581,7 +581,7 @@ async fn folders_moved_by_hand(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A leader dies with a record that nobody has copied. Records are deleted before it returns, and nothing is written afterwards.
+/// A leader dies with a record that no follower has. Records are deleted before it returns, and nothing is written afterwards.
 async fn deletion_while_leader_is_away(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;
