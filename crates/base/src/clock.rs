@@ -19,6 +19,9 @@ pub trait Clock: Send + Sync {
 
     /// Time that never goes backwards. Use it for timeouts, deadlines and all other durations.
     fn uptime(&self) -> Uptime;
+
+    /// The milliseconds that `uptime` has left out so far, because the process was suspended.
+    fn suspended_ms(&self) -> i64;
 }
 
 /// The clock of a node, which all its parts share.
@@ -208,6 +211,10 @@ impl Clock for SystemClock {
     fn uptime(&self) -> Uptime {
         self.uptime_at(self.passed())
     }
+
+    fn suspended_ms(&self) -> i64 {
+        self.lost.load(Ordering::Acquire)
+    }
 }
 
 /// A clock for tests. Both times change only when a test sets them.
@@ -243,6 +250,10 @@ impl Clock for ManualClock {
 
     fn uptime(&self) -> Uptime {
         Uptime(self.uptime.load(Ordering::SeqCst))
+    }
+
+    fn suspended_ms(&self) -> i64 {
+        0
     }
 }
 

@@ -63,6 +63,8 @@ pub(super) struct Active {
     pub random: Random,
     pub epoch: LeaderEpoch,
     pub committed: watch::Receiver<Offset>,
+    /// `Clock::suspended_ms` at the latest decision.
+    pub suspended_ms: i64,
 }
 
 /// The right to make one decision, with the controller if this node has one.
@@ -137,6 +139,7 @@ impl Term {
                 random: own.seat.seeds.lock().fork(),
                 epoch,
                 committed: watching,
+                suspended_ms: own.clock.suspended_ms(),
             });
             let first = |controller: &Controller, _: &mut Moment<'_>| {
                 Outcome::of(controller.activation_records(&bootstrap), ())

@@ -15,6 +15,7 @@ use ottla_decisions::raft::entries::LATEST_KRAFT_VERSION;
 use ottla_decisions::raft::replica::RoleName;
 use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_schema::no_op_record::NoOpRecord;
 use std::panic;
 use std::panic::AssertUnwindSafe;
 
@@ -129,7 +130,14 @@ impl Shared {
         };
         // If the decision panics, it has changed nothing yet. The panic was already logged.
         let judged = panic::catch_unwind(AssertUnwindSafe(|| decide(&active.controller, &mut moment)));
-        let outcome = judged.map_err(|_| Failure::Judging)?;
+        let mut outcome = judged.map_err(|_| Failure::Judging)?;
+        // After a suspension, another node may lead without this one knowing. A reply such as "nothing to change" would then
+        // be wrong, so it has to wait for a record that a majority accepts.
+        let suspended_ms = self.clock.suspended_ms();
+        let may_be_replaced = active.suspended_ms != suspended_ms;
+        if may_be_replaced && outcome.records.is_empty() && active.controller.image().metadata_version().is_some() {
+            outcome.records.push(NoOpRecord::default().into());
+        }
         let level = level(&active.controller, &outcome.records);
         let most_bytes = self.store.settings().batch_bytes as usize;
         let drafts = draft(outcome.records, level, outcome.atomic, most_bytes).map_err(Failure::Unwritable)?;
@@ -139,6 +147,7 @@ impl Shared {
         for draft in &drafts {
             self.append(active, draft)?;
         }
+        active.suspended_ms = suspended_ms;
         outcome.notes.iter().for_each(|note| active.controller.remember(note));
         Ok(outcome.reply)
     }

@@ -170,7 +170,11 @@ impl ControllerAccess {
         };
         match self.quorum.submit(decide).await {
             Ok(done) => {
-                self.metadata.published.wait_for(done.offset).await;
+                // The client of a forwarded request does not read from this node. If its broker had to wait for this node's disks,
+                // it might send the request again, and delete a new topic of the same name.
+                if !cx.peer.forwarded {
+                    self.metadata.published.wait_for(done.offset).await;
+                }
                 let mut answer = done.reply;
                 if let Some(told) = answer.throttle_time() {
                     *told = cx.spent(&spending);

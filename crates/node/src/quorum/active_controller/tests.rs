@@ -68,6 +68,21 @@ async fn acknowledged_metadata_changes_survive_a_crash() {
 }
 
 #[tokio::test]
+async fn after_a_suspension_even_a_decision_without_changes_waits_for_a_new_record() {
+    let folder = Folder::formatted();
+    let quorum = folder.start(&[("metadata.max.idle.interval.ms", "0")]).await;
+    let handle = quorum.handle();
+    let nothing = |_: &Controller, _: &mut Moment<'_>| Outcome::of(Vec::new(), ());
+    let before = handle.submit(nothing).await.unwrap().offset;
+    // As if the clock had noticed a suspension since the last decision.
+    handle.0.seat.turn().await.as_mut().unwrap().suspended_ms -= 1;
+    for _ in 0..2 {
+        assert_eq!(handle.submit(nothing).await.unwrap().offset, before + 1);
+    }
+    quorum.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_stopped_controller_rejects_commands() {
     let folder = Folder::formatted();
     let quorum = folder.start(&[]).await;
