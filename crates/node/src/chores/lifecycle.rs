@@ -280,13 +280,15 @@ impl Beating {
     }
 
     /// Registers again if an administrator has unregistered this broker while it runs. If only the response to a
-    /// registration was lost, the metadata shows the broker epoch.
+    /// registration was lost, the metadata shows the broker epoch. If another process has taken over the node id, this one must
+    /// not take it back, because its logs are outdated.
     async fn look_up_registration(&self) {
         let image = self.published.image();
         let known = image.broker(self.registration.broker_id);
         if let Some(known) = known.filter(|_| self.is_registered(&image)) {
             self.broker_epoch.store(known.epoch, Ordering::Relaxed);
-        } else if let Ok(response) = self.channel.register(self.registration.clone()).await
+        } else if known.is_none()
+            && let Ok(response) = self.channel.register(self.registration.clone()).await
             && response.error_code == 0
         {
             self.broker_epoch.store(response.broker_epoch, Ordering::Relaxed);
