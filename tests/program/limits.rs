@@ -280,7 +280,7 @@ fn a_response_to_many_invalid_batches_stays_small() {
     const BATCHES: usize = 100;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = broker.client();
+    let mut client = Client::connect(broker.address()).unwrap();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     let mut batch = BatchBuilder::new(BatchSpec::default());
     (0..1_000).for_each(|_| batch.push(i64::MAX, None, None, &[]));

@@ -36,7 +36,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 26] = [
+const RULES_OF_STORIES: [(&str, &str); 27] = [
+    ("CheckNewestImage", "slow-coordinator-and-new-topic"),
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),
     ("CompareLogEnds", "all-lost-power"),

@@ -1,6 +1,6 @@
 //! Stories about the offsets of groups, and about transactions.
 
-use crate::client::Client;
+use crate::client::{Client, TRANSACTION};
 use crate::cluster::CONTROLLER;
 use crate::committers::Committer;
 use crate::configs::{TOPIC, set_config};
@@ -382,41 +382,50 @@ async fn slow_coordinator_and_new_topic(stage: &Stage) {
     let partition = PARTS.partition(0);
     let (name, history) = ("producer".into(), stage.history.clone());
     let producer = Transactional { name, history };
-    let create_again = async {
-        stage.let_lead(1).await;
+    // The topic of the coordinators is created when it is first asked for.
+    Client::new("admin", "").coordinator("producer", TRANSACTION).await;
+    stage.let_lead(1).await;
+    create_parts_again().await;
+    let while_slow = async {
         let coordinator = stage.cluster.life(1).expect("a node that runs");
+        sleep(Duration::from_secs(1)).await;
         coordinator.slowness_ms.store(3_000, Ordering::Relaxed);
-        let mut client = Client::new("admin", PARTS.name);
-        let delete = DeleteTopicsRequest {
-            topic_names: vec![PARTS.name.into()],
-            timeout_ms: 3_000,
-            ..Default::default()
-        };
-        let _: DeleteTopicsResponse = client.ask(2, &delete, 5).await.expect("an answer");
-        sleep(Duration::from_millis(200)).await;
+        create_parts_again().await;
         coordinator.slowness_ms.store(0, Ordering::Relaxed);
-        let assignment = CreatableReplicaAssignment {
-            partition_index: 0,
-            broker_ids: vec![2, 3],
-        };
-        let create = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: PARTS.name.into(),
-                num_partitions: -1,
-                replication_factor: -1,
-                assignments: vec![assignment],
-                ..Default::default()
-            }],
-            timeout_ms: 3_000,
-            ..Default::default()
-        };
-        let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
     };
     let is_committed = producer
-        .abort_then_commit(partition, async {}, create_again, async {})
+        .abort_then_commit(partition, async {}, while_slow, async {})
         .await;
     let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
     if !is_committed || !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
         stage.history.wrong("the transaction in the new topic has no marker");
     }
+}
+
+/// Replaces the topic with one that has a single partition on brokers 2 and 3.
+async fn create_parts_again() {
+    let mut client = Client::new("admin", PARTS.name);
+    let delete = DeleteTopicsRequest {
+        topic_names: vec![PARTS.name.into()],
+        timeout_ms: 3_000,
+        ..Default::default()
+    };
+    let _: DeleteTopicsResponse = client.ask(2, &delete, 5).await.expect("an answer");
+    sleep(Duration::from_millis(200)).await;
+    let assignment = CreatableReplicaAssignment {
+        partition_index: 0,
+        broker_ids: vec![2, 3],
+    };
+    let create = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: PARTS.name.into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![assignment],
+            ..Default::default()
+        }],
+        timeout_ms: 3_000,
+        ..Default::default()
+    };
+    let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
 }

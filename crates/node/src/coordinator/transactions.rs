@@ -10,6 +10,7 @@ use crate::quorum::observer::Published;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::record::compress::Compression;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image};
@@ -113,7 +114,8 @@ impl TransactionCoordinators {
         } else {
             // Markers are routed by the newest image. If a topic is already deleted there, it would get none, although a new topic
             // of that name may exist and take the records.
-            match objections(&self.published.newest(), &topics, |_| false) {
+            let newest = holds(Rule::CheckNewestImage).then(|| self.published.newest());
+            match objections(newest.as_deref().unwrap_or(image), &topics, |_| false) {
                 Some(errors) => Ok(errors),
                 None => self.judge(image, transaction, version).await,
             }

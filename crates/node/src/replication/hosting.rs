@@ -382,10 +382,13 @@ impl Hosting {
     /// Applies the changes between two metadata images. The image must include this broker's registration, because
     /// older ones show its replicas as they were before the start.
     pub fn apply(&self, image: &Image, changes: &Changes, live: &LiveConfig, now: Timestamp) {
-        for topic in &changes.topics_deleted {
-            let partitions = topic.partitions().iter();
-            partitions.for_each(|partition| self.drop_replica(topic, partition.index, now));
-        }
+        let deleted = || {
+            let topics = changes.topics_deleted.iter();
+            topics.flat_map(|topic| topic.partitions().iter().map(move |partition| (topic, partition.index)))
+        };
+        // Deleting the logs takes long. Meanwhile they must not accept records, which may be meant for a new topic of that name.
+        deleted().for_each(|(topic, index)| self.stop_replica(topic.id, index));
+        deleted().for_each(|(topic, index)| self.drop_replica(topic, index, now));
         let broker = live.current();
         self.brokers.set_longest_lag(broker.replica_lag_time_max_ms());
         self.brokers.set_metadata_version(image.metadata_version());
@@ -474,11 +477,15 @@ impl Hosting {
         }
     }
 
-    /// Ends a replica that was deleted or reassigned, and deletes its log.
-    fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
-        if let Some(partition) = self.replicas.remove(topic.id, index) {
+    fn stop_replica(&self, topic_id: Uuid, index: PartitionId) {
+        if let Some(partition) = self.replicas.remove(topic_id, index) {
             partition.leave();
         }
+    }
+
+    /// Ends a replica that was deleted or reassigned, and deletes its log.
+    fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
+        self.stop_replica(topic.id, index);
         self.settle_losses(&self.brokers.placements.forget(|replica| *replica != (topic.id, index)));
         if let Err(rejection) = self.dirs.delete(&topic.name, index, now) {
             error!("{}-{index} was not deleted: {}", topic.name, rejection.message);
@@ -660,6 +667,8 @@ impl Maker {
                 return None;
             }
         };
+        // A log that was opened at the start has the settings of that time.
+        log.set_settings(plan.settings.clone());
         let partition = Partition::new(plan.topic.clone(), plan.topic_id, plan.index, log, self.brokers.clone());
         partition.follow_metadata(&plan.known);
         let directory = self.dirs.hosted(name.0, name.1).and_then(|hosted| hosted.dir.id());

@@ -102,9 +102,9 @@ fn all(image: &Image, offsets: Option<&ByTopic>) -> Vec<OffsetFetchResponseTopic
     told.filter(|topic| !topic.partitions.is_empty()).collect()
 }
 
-/// Whether an offset may belong to this topic. That of a deleted topic with the same name is removed only after a while.
+/// Whether an offset may belong to this topic. That of a deleted topic is removed only after a while.
 fn is_of(committed: &Committed, topic_id: Option<Uuid>) -> bool {
-    committed.topic_id == Uuid::ZERO || topic_id.is_none_or(|id| id == committed.topic_id)
+    committed.topic_id == Uuid::ZERO || topic_id == Some(committed.topic_id)
 }
 
 /// The response row of one partition. A partition without an offset gets -1, not an error.

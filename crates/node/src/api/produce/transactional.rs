@@ -142,6 +142,8 @@ fn refusal(error: ErrorCode, version: i16) -> Refusal {
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator => true,
+        // The coordinator does not know another topic of the request. That one gets its own error.
+        ErrorCode::OperationNotAttempted => true,
         ErrorCode::ConcurrentTransactions => version < 12,
         _ => false,
     };

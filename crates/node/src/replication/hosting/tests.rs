@@ -142,6 +142,23 @@ async fn a_log_may_be_outdated_if_the_log_dir_on_record_is_gone() {
 }
 
 #[tokio::test]
+async fn a_log_loses_a_config_that_was_removed_while_its_broker_started() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
+    broker.placed().await;
+    let log = broker.hosting.dirs.get("t", 0).unwrap();
+    let current = log.settings();
+    // As after `load`: the log is open, but has no partition yet.
+    broker.hosting.replicas.remove(log.topic_id(), 0);
+    log.set_settings(Arc::new(LogSettings {
+        retention_ms: 1,
+        ..(*current).clone()
+    }));
+    after(&broker, ONE, vec![NODE, OTHER]).await;
+    assert_eq!(log.settings().retention_ms, current.retention_ms);
+}
+
+#[tokio::test]
 async fn a_late_report_of_a_loss_is_corrected() {
     let folder = Scratch::make().unwrap();
     let broker = Broker::start(&folder, &[("one", ONE)], ONE);
