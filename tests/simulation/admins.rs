@@ -55,11 +55,31 @@ impl Admin {
         };
         // Often close to the end, where a replica that is away may have other records.
         let reach = if chance::once_in(2) { last } else { last.min(10) };
-        self.delete_below(partition, last + 1 - chance::below(reach as u64 + 2) as i64)
-            .await;
+        let offset = last + 1 - chance::below(reach as u64 + 2) as i64;
+        // With too few in-sync replicas, one that was away may be elected before it has heard of the deletion, as in Kafka.
+        if self.try_to_delete(partition, offset).await && self.has_enough_in_sync(partition).await {
+            self.history.deleted_below(partition, offset);
+        }
     }
 
+    /// For stories, in which an acknowledged deletion must hold even if some replicas are away.
     pub async fn delete_below(&mut self, partition: Partition, offset: i64) {
+        if self.try_to_delete(partition, offset).await {
+            self.history.deleted_below(partition, offset);
+        }
+    }
+
+    /// Asks the leader, because the metadata of other brokers may be older.
+    async fn has_enough_in_sync(&mut self, partition: Partition) -> bool {
+        let leader = self.client.leader(partition.index).await;
+        let topics = self.client.metadata_of(leader).await.map(|metadata| metadata.topics);
+        let mut partitions = topics.iter().flatten().flat_map(|topic| &topic.partitions);
+        let known = partitions.find(|known| known.partition_index == partition.index);
+        known.is_some_and(|known| known.isr_nodes.len() >= brokers().len().min(2))
+    }
+
+    /// Returns whether the deletion was acknowledged.
+    async fn try_to_delete(&mut self, partition: Partition, offset: i64) -> bool {
         self.history.delete_below(partition, offset);
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
@@ -76,14 +96,13 @@ impl Admin {
         let code = answer
             .ok()
             .and_then(|answer| Some(answer.topics.first()?.partitions.first()?.error_code));
-        if code == Some(0) {
-            self.history.deleted_below(partition, offset);
-        } else {
+        if code != Some(0) {
             self.client.forget_leaders();
         }
         self.history.note(format_args!(
             "records of {partition} below {offset} are deleted: {code:?}"
         ));
+        code == Some(0)
     }
 
     /// Reassigns one partition to two or three replicas in random order.

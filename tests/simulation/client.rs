@@ -87,6 +87,10 @@ impl Client {
     }
 
     pub async fn metadata(&mut self) -> io::Result<MetadataResponse> {
+        self.metadata_of(Self::anybody()).await
+    }
+
+    pub async fn metadata_of(&mut self, broker: i32) -> io::Result<MetadataResponse> {
         let topic = MetadataRequestTopic {
             name: Some(self.topic.as_str().into()),
             ..Default::default()
@@ -96,7 +100,7 @@ impl Client {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        self.ask(Self::anybody(), &request, 12).await
+        self.ask(broker, &request, 12).await
     }
 
     /// The id of the topic; repeats the request until a broker knows it.

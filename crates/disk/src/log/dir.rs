@@ -236,6 +236,10 @@ impl Dir {
         self.change_checkpoint(checkpoint::RECOVERY_POINTS, log, to, |known| known < to)
     }
 
+    pub(crate) fn raise_log_start(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
+        self.change_checkpoint(checkpoint::LOG_STARTS, log, to, |known| known < to)
+    }
+
     fn change_checkpoint(
         &self,
         name: &'static str,

@@ -37,6 +37,20 @@ impl Log {
         Ok(())
     }
 
+    /// Marks the log as doubtful because of damage at this offset. Returns `false` if that was known already.
+    pub fn doubt_around(&self, damaged: Offset) -> io::Result<bool> {
+        // In a compacted log, the damaged part may have had tombstones or markers that other replicas have removed.
+        let from = if self.settings().batches.compacted {
+            self.log_start()
+        } else {
+            self.segment_start(damaged)
+        };
+        if self.doubtful_from().is_some_and(|known| known <= from) {
+            return Ok(false);
+        }
+        self.doubt(from).map(|()| true)
+    }
+
     /// Marks the log as doubtful from its end on, unless it is doubtful already. Returns `false` if that fails.
     pub fn doubt_end(&self) -> bool {
         if self.doubtful_from().is_some() {
@@ -81,6 +95,10 @@ impl Log {
                 self.truncate_to_copy(from, now)
             }
         })?;
+        // The truncation may have met earlier damage.
+        if self.doubtful_from().is_some_and(|known| known < from) {
+            return Ok(());
+        }
         self.guarded(self.trust_all())
     }
 

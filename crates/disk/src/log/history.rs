@@ -24,6 +24,8 @@ pub struct Load<'a> {
     pub oldest: Offset,
     pub now: Timestamp,
     pub warnings: &'a mut Vec<String>,
+    /// Set to the base offset of a segment in which damage has hidden batches. The state may then be wrong.
+    pub broken: Option<Offset>,
 }
 
 /// How many bytes before a snapshot are searched for earlier batches. The next step is tried only if the one before was
@@ -74,12 +76,14 @@ impl Log {
             oldest: oldest_snapshot(&segments, end, &self.settings()),
             now,
             warnings: &mut warnings,
+            broken: None,
         };
         let (producers, snapshot) = load.producers(&snapshots)?;
         writer.producers = producers;
         writer.producers.on_high_watermark(self.high_watermark());
         writer.last_snapshot = snapshot;
-        Ok(())
+        load.broken
+            .map_or(Ok(()), |damaged| self.doubt_around(damaged).map(drop))
     }
 }
 
@@ -100,6 +104,7 @@ impl Load<'_> {
             };
             replay.walk(segment, from, self.until)?;
         }
+        self.broken = replay.broken;
         Ok((replay.producers, snapshot))
     }
 

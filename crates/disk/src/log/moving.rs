@@ -236,6 +236,7 @@ impl LogDirs {
         let copy = &moving.copy;
         // Above the stored recovery point, the gaps of a compacted log would count as losses, and the old log would be used.
         copy.log.flush_for_good(copy.log.end_offset(), now)?;
+        copy.log.keep_log_start()?;
         copy.log.guarded(replace::sync_folder(copy.dir.path()))?;
         // The old log may still be read, so its files are removed later.
         let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);

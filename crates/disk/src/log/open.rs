@@ -25,7 +25,7 @@ use crate::storage::folder::Folder;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
-use crate::storage::{epoch_checkpoint, folder, partition_metadata};
+use crate::storage::{epoch_checkpoint, folder, limits, partition_metadata};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
@@ -223,7 +223,7 @@ impl Opening<'_> {
         self.look_for_listed_segments(&inventory)?;
         let mut segments = self.segments(&inventory)?;
         if let Some(start) = self.start_by_epochs(&segments, &epochs)?
-            && self.read_offset(folder::START)? != Some(Some(start))
+            && self.read_offset(folder::START)?.flatten() < Some(start)
         {
             // If Kafka loses this file, it begins a new one at the log end. That must not pass for DeleteRecords.
             self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
@@ -290,9 +290,7 @@ impl Opening<'_> {
     /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as
     /// proof.
     fn is_whole(&self, bytes: u64) -> bool {
-        // After a kill, more bytes prove nothing: the unused part of a preallocated file may hide a loss.
-        let is_enough = |had: Extent| bytes == had.bytes || (self.how.clean && bytes > had.bytes);
-        self.how.extent_at_stop.map_or(self.how.clean, is_enough)
+        self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
     }
 
     /// Marks the log as doubtful, because records may be missing or damaged from an offset on.
@@ -350,7 +348,11 @@ impl Opening<'_> {
         // Deleting the first segments always moves the start of the first epoch beforehand, so a later first segment
         // means a loss.
         let begins = epochs.entries().first().map_or(0, |first| first.start);
-        let lacks_beginning = first.is_none_or(|first| first > begins.max(self.how.log_start));
+        let mut lacks_beginning = first.is_none_or(|first| first > begins.max(self.how.log_start));
+        // A log without records has no epochs, and a power failure may have taken their file.
+        if lacks_beginning && first.is_some() {
+            lacks_beginning = self.read_offset(folder::START)?.flatten() != first;
+        }
         let missing = if lacks_beginning {
             Some(self.how.log_start)
         } else {
@@ -415,6 +417,7 @@ impl Opening<'_> {
         if log_start > base && self.read_offset(folder::START)?.flatten() < Some(log_start) {
             // A power failure has lost the file, or Kafka has moved the start. `confirm_log_start` relies on it.
             note_start(self.folder, log_start)?;
+            sync(&self.folder.named(folder::START))?;
         }
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
@@ -576,7 +579,7 @@ impl Opening<'_> {
             return Ok((!is_whole).then_some(last));
         }
         let flushed = segment_of(segments, self.how.recovery_point);
-        if !self.how.replicated || self.is_whole(bytes_of(segments)) {
+        if !self.how.replicated || self.how.extent_at_stop.is_some() {
             return Ok(Some(flushed));
         }
         let shortened = self.first_shortened(segments.get(..=flushed).unwrap_or(segments))?;
@@ -586,8 +589,12 @@ impl Opening<'_> {
     /// Index of the first closed segment that ends earlier than it should.
     fn first_shortened(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
         for (index, pair) in segments.windows(2).enumerate() {
-            let Some((end, _)) = self.clean_end(&pair[..1])? else {
-                return Ok(Some(index));
+            let end = match self.clean_end(&pair[..1]) {
+                Ok(Some((end, _))) => end,
+                Ok(None) => return Ok(Some(index)),
+                // A scan would fail, too, and take the whole log dir offline. The leader steps aside once a reader gets there.
+                Err(error) if limits::is_bad_sector(&error) => continue,
+                Err(error) => return Err(error),
             };
             if end < self.known_end(&pair[0], &pair[1], false)? {
                 return Ok(Some(index));
@@ -683,6 +690,7 @@ impl Opening<'_> {
             oldest,
             now: self.how.now,
             warnings,
+            broken: None,
         }
         .producers(snapshots)
     }
@@ -698,17 +706,24 @@ impl Opening<'_> {
         }
         let (trusted, looked_through) = segments.split_at(first.min(segments.len()));
         let has_shrunk = self.has_shrunk(bytes_of(trusted) + scanned.bytes());
+        let was_loss_hidden = has_shrunk && !self.has_shrunk(bytes_of(segments));
         let lost = scanned.doubtful_from(looked_through, recovery_point, |closed, next| {
             self.known_end(closed, next, has_shrunk)
         })?;
         let end = scanned.end();
-        let ends_early = has_shrunk || self.how.extent_at_stop.is_some_and(|had| end < had.end);
+        let ends_early = self.how.extent_at_stop.is_some_and(|had| end < had.end);
+        // The unused part of a preallocated file has hidden until now that bytes are missing before the scanned segments.
+        let unexplained = if was_loss_hidden && !ends_early && self.how.replicated {
+            Some(self.how.log_start)
+        } else {
+            (has_shrunk || ends_early).then_some(end)
+        };
         // The checksum of a batch does not cover its offset, and no later batch confirms that of the last one. In a
         // compacted log, only the end offset of the last process tells a flipped bit from a real gap.
         let skipped = scanned.gap_before_last_batch();
         let skipped =
             skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.settings.batches.compacted));
-        if let Some(from) = lost.or(skipped).or(ends_early.then_some(end)) {
+        if let Some(from) = lost.or(skipped).or(unexplained) {
             self.warn(format!("records are missing or damaged from offset {from} on"));
             self.report.lost_from = Some(from);
             self.doubt(from)?;

@@ -2,6 +2,7 @@
 
 use crate::log::replica::{Log, Segments, aborted_between, segment_of};
 use crate::log::tail::TailPosition;
+use crate::storage::limits::is_bad_sector;
 use crate::storage::positioned::read_at_most;
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
@@ -107,7 +108,7 @@ impl ReadError {
         match self {
             ReadError::OutOfRange { .. } => false,
             ReadError::Corrupt => true,
-            ReadError::Io(error) => error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()),
+            ReadError::Io(error) => is_bad_sector(error),
         }
     }
 }
@@ -176,6 +177,21 @@ impl Log {
             }),
             found => found.map(|slice| slice.unwrap_or(nothing)),
         }
+    }
+
+    /// Whether the batch that holds `from` has a wrong base offset. `read` checks that, too, except among the latest batches, whose
+    /// positions it remembers.
+    pub fn has_wrong_offset(&self, from: Offset) -> bool {
+        let view = self.view(from, Offset::MAX);
+        let budget = ByteBudget {
+            max_bytes: 0,
+            at_least_one: false,
+        };
+        view.first.is_some()
+            && matches!(
+                self.read_by_index(from, view.end, &view, budget),
+                Err(ReadError::Corrupt)
+            )
     }
 
     /// Reads without any index if the tail knows both positions, which is the usual case for a consumer that keeps up.

@@ -30,6 +30,8 @@ pub struct Replay {
     pub epochs: Epochs,
     /// The aborted transactions that were found, for the transaction index of the current segment.
     pub aborted: Vec<AbortedTxn>,
+    /// The base offset of the first segment that `walk` could not read to the end.
+    pub broken: Option<Offset>,
     now: Timestamp,
 }
 
@@ -64,6 +66,7 @@ impl Replay {
             producers,
             epochs,
             aborted: Vec::new(),
+            broken: None,
             now,
         }
     }
@@ -80,7 +83,11 @@ impl Replay {
         });
         match (failed, walked) {
             (Some(error), _) | (None, Err(SegmentError::Io(error))) => Err(error),
-            (None, Ok(()) | Err(SegmentError::Broken { .. })) => Ok(()),
+            (None, Err(SegmentError::Broken { .. })) => {
+                self.broken.get_or_insert(segment.base_offset);
+                Ok(())
+            }
+            (None, Ok(())) => Ok(()),
         }
     }
 

@@ -2,10 +2,11 @@
 
 use crate::log::replica::{Log, Writer};
 use crate::log::settings::LogSettings;
+use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::Timestamp;
+use ottla_base::types::{NO_TIMESTAMP, Timestamp};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -124,7 +125,11 @@ fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::
     if settings.retention_ms < 0 {
         return Ok(false);
     }
-    let mut latest = segment.largest()?.timestamp;
+    let mut latest = match segment.largest() {
+        // A bad sector must not take the whole log dir offline at every start.
+        Err(error) if limits::is_bad_sector(&error) => NO_TIMESTAMP,
+        largest => largest?.timestamp,
+    };
     if latest < 0 || segment.may_hide_timestamps() {
         // No record has a timestamp, or the latest ones cannot be read. Then the file's modification time counts.
         latest = latest.max(segment.modified()?);

@@ -5,7 +5,7 @@ use crate::log::read::ReadError;
 use crate::log::replica::{Log, Writer, half_done, note_start};
 use crate::storage::checkpoint::TopicPartition;
 use crate::storage::replace::remove_if_there;
-use crate::storage::segment::Segment;
+use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, replace};
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
@@ -83,8 +83,11 @@ impl Log {
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
         note_start(&self.folder, start)?;
-        if epochs.truncate_start(start) {
-            self.write_epochs(&epochs, false)?;
+        // Changed only after the write, so that the next attempt repeats a write that has failed.
+        let mut later = epochs.clone();
+        if later.truncate_start(start) {
+            self.write_epochs(&later, false)?;
+            *epochs = later;
         }
         drop(epochs);
         self.set_log_start(start);
@@ -114,6 +117,14 @@ impl Log {
         self.guarded(self.in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point())))
     }
 
+    /// Stores the log start offset in the checkpoint, unless the name of the first segment tells it.
+    pub(crate) fn keep_log_start(&self) -> Result<(), Rejection> {
+        let Some(start) = self.start_within_segment() else {
+            return Ok(());
+        };
+        self.guarded(self.in_checkpoint(|dir, log| dir.raise_log_start(log, start)))
+    }
+
     /// Changes this log's entry in the checkpoints of its log dir. Does nothing if no checkpoint covers the log.
     fn in_checkpoint(&self, change: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>) -> io::Result<()> {
         let kept = self.place.kept.as_ref();
@@ -132,19 +143,10 @@ impl Log {
         let Some(last) = segments.get(kept - 1) else {
             return Ok(());
         };
-        // A segment that goes completely is not read, because its first batch may be damaged.
-        let found = if offset <= last.base_offset {
-            Ok(Some((0, offset)))
-        } else {
-            let found = last.locate(offset, last.size());
-            found.map(|found| found.map(|(position, header)| (position, header.base_offset.min(offset))))
-        };
-        let found =
-            found.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "damage where the log is to be cut"))?;
+        let (position, end) = self.place_of_cut(last, offset)?;
         self.forget_extent();
         // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to
         // disappear.
-        let (position, end) = found.unwrap_or((last.size(), offset));
         // The checkpoint of `cleaned_to` may have been lost, so any closed segment may be compacted.
         let may_be_compacted = kept < segments.len() && self.settings().batches.compacted;
         if may_be_compacted || self.cleaned_to().is_some_and(|cleaned_to| end < cleaned_to) {
@@ -180,6 +182,35 @@ impl Log {
         self.publish_unstable(writer);
         self.tell_extent();
         Ok(())
+    }
+
+    /// The position at which a segment is cut, and the log end offset after that. Damage may come earlier than `offset`. Then
+    /// more is cut than should be, so the log becomes doubtful. The metadata log must not have a gap, and fails instead.
+    fn place_of_cut(&self, segment: &Segment, offset: Offset) -> io::Result<(u64, Offset)> {
+        // A segment that goes completely is not read, because its first batch may be damaged.
+        if offset <= segment.base_offset {
+            return Ok((0, offset));
+        }
+        let size = segment.size();
+        let damaged_at = match segment.locate(offset, size) {
+            Ok(None) => return Ok((size, offset)),
+            Ok(Some((position, header))) => {
+                if header.base_offset == offset || !segment.overlaps_next(position, &header, size, self.end_offset())? {
+                    return Ok((position, header.base_offset.min(offset)));
+                }
+                position
+            }
+            Err(SegmentError::Broken { position }) => position,
+            Err(SegmentError::Io(error)) => return Err(error),
+        };
+        if self.settings().forbids_gaps {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "damage where the log is to be cut",
+            ));
+        }
+        self.doubt_around(offset - 1)?;
+        Ok((damaged_at, offset))
     }
 
     /// Removes segments and flushes the removal. Otherwise a power failure could bring them back, next to the segments
@@ -223,6 +254,9 @@ impl Log {
         }
         self.remove_snapshots()?;
         let segment = Segment::create(&self.folder, offset, &self.settings().layout(), &self.place.pool)?;
+        if offset > 0 || self.log_start() > 0 {
+            note_start(&self.folder, offset)?;
+        }
         self.set_segments(vec![Arc::new(segment)]);
         self.tail().reset(offset, offset, 0);
         {

@@ -47,6 +47,11 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
         .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
+/// Whether a read has failed because the disk cannot deliver these bytes.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
 /// Whether the error concerns the whole disk and not just one file.
 pub(crate) fn is_of_disk(error: &io::Error) -> bool {
     use rustix::io::Errno;

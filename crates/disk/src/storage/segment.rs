@@ -60,7 +60,7 @@ struct WriterState {
     since_index: u64,
     /// The largest timestamp so far, with the last offset of its batch. `None` if it was not looked up yet.
     largest: Option<TimeEntry>,
-    /// Whether the search for `largest` has ended at damage.
+    /// Whether the search for `largest` has met damage.
     has_met_damage: bool,
     /// Timestamp of the last entry in the time index.
     last_indexed: Timestamp,
@@ -354,7 +354,7 @@ impl Segment {
                     }
                 }
                 Scanned::Batch { position, .. } | Scanned::Broken { position } => {
-                    scan.skip_to(position, next_offset.max(offset));
+                    scan.skip_to(position + 1, next_offset.max(offset));
                     let next = if scan.resynchronize()? { scan.peek()? } else { None };
                     let damage = Damage {
                         from: position,
@@ -425,7 +425,14 @@ impl Segment {
         let last = match self.time_index.last() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(Some(last)) if self.is_time_of_batch(&last) => last,
-            _ => return self.rebuild_indexes(None),
+            unconfirmed => {
+                let largest = self.rebuild_indexes(None)?;
+                // Either that entry or the timestamp of its batch is damaged.
+                let was_later =
+                    unconfirmed.is_ok_and(|last| last.is_some_and(|last| last.timestamp > largest.timestamp));
+                self.state().has_met_damage |= was_later;
+                return Ok(largest);
+            }
         };
         let found = self.walk_for_largest(last)?;
         Ok(self.learn(found))

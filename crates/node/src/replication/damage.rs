@@ -46,19 +46,11 @@ impl Partition {
         if !self.has_followers_in_sync() || !self.brokers.can_step_aside() {
             return Ok(false);
         }
-        let log = self.log();
-        // In a compacted log, the damaged part may have had tombstones or markers that other replicas have removed.
-        let from = if log.settings().batches.compacted {
-            log.log_start()
-        } else {
-            log.segment_start(damaged)
-        };
-        if log.doubtful_from().is_none_or(|known| from < known) {
+        if self.log().doubt_around(damaged)? {
             warn!(
                 "{}-{} is damaged at offset {damaged}, so another replica has to lead",
                 self.topic, self.index
             );
-            log.doubt(from)?;
             self.brokers.damage_found.notify_one();
         }
         Ok(true)

@@ -327,7 +327,12 @@ impl Partition {
                 return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
             }
             held.log.copy_again(now)?;
-            act(held)
+            let done = act(held);
+            // A truncation has met damage.
+            if held.log.doubtful_from().is_some() {
+                self.brokers.damage_found.notify_one();
+            }
+            done
         })
     }
 

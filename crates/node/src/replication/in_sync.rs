@@ -163,8 +163,13 @@ impl Partition {
             let is_first = leader.is_first_of(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = held.log.high_watermark();
+            // If it were elected before the response has moved its log start offset, deleted records would return. A doubtful
+            // log does not name its own start to followers.
+            let has_deleted_records =
+                || (0..held.log.log_start()).contains(&fetch.log_start) && held.log.doubtful_from().is_none();
+            let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
-                || leader.expand(fetch.id, high_watermark, &self.brokers.active());
+                || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(News { isr_wanted, cut })
         })
     }

@@ -472,7 +472,11 @@ impl Partition {
         let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto);
         let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
         let is_stuck = |range| self.is_stuck_at_damage(&log, wanted.offset, range);
-        if reading.reports && slice.range.as_ref().is_some_and(is_stuck) {
+        // A follower that catches up would take a wrong offset for a gap. Those in the ISR fetch from the high watermark on.
+        let misleads = || {
+            reading.follower.is_some() && wanted.offset < log.high_watermark() && log.has_wrong_offset(wanted.offset)
+        };
+        if reading.reports && (slice.range.as_ref().is_some_and(is_stuck) || misleads()) {
             return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
         }
         if reading.upto == Upto::LastStableOffset {

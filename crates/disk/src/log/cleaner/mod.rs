@@ -304,9 +304,16 @@ impl Work<'_> {
             segment.base_offset,
             self.limits.buffer_bytes,
         );
+        let segments = self.log.segments();
+        let next = segments.iter().find(|next| next.base_offset > segment.base_offset);
+        let next_base = next.map_or(Offset::MAX, |next| next.base_offset);
         loop {
             let (position, header) = match scan.advance()? {
                 Scanned::End => return Ok(()),
+                // No checksum covers the base offset, and no later batch of this file contradicts the last one.
+                Scanned::Batch { position, header } if header.next_offset() > next_base => {
+                    return Err(damaged(position));
+                }
                 Scanned::Broken { position } => return Err(damaged(position)),
                 Scanned::Batch { position, header } => (position, header),
             };

@@ -478,7 +478,8 @@ fn a_log_truncated_just_before_compaction_does_not_count_as_cleaned() {
 
 #[test]
 fn compaction_leaves_a_damaged_log_unchanged() {
-    for flip in [20, 70, 500] {
+    // `None` stands for the base offset of the last batch.
+    for flip in [Some(20), Some(70), Some(500), None] {
         let world = compacted();
         for offset in 0..40 {
             world.put("k", Some(&offset.to_string()));
@@ -486,6 +487,7 @@ fn compaction_leaves_a_damaged_log_unchanged() {
         world.log.roll(world.now).unwrap();
         let path = world.path("00000000000000000000.log");
         let mut bytes = std::fs::read(&path).unwrap();
+        let flip = flip.unwrap_or_else(|| bytes.len() - world.all_batches()[39].len() + 6);
         bytes[flip] ^= 0x40;
         std::fs::write(&path, &bytes).unwrap();
         assert!(

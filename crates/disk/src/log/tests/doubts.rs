@@ -479,23 +479,26 @@ fn retention_ends_the_doubt_about_a_hole_only_if_later_records_have_expired() {
 }
 
 #[test]
-fn records_behind_a_damaged_header_do_not_expire_with_older_ones() {
-    let mut world = World::with(|settings| settings.retention_ms = 1_000);
-    for timestamp in [NOW - 5_000, NOW, NOW] {
-        world.append(&batch_of(BatchSpec::default(), &[timestamp], 10)).unwrap();
+fn records_in_or_behind_a_damaged_header_do_not_expire_with_older_ones() {
+    // The magic byte, or a high byte of the largest timestamp.
+    for field in [16, 37] {
+        let mut world = World::with(|settings| settings.retention_ms = 1_000);
+        for timestamp in [NOW - 5_000, NOW, NOW - 5_000] {
+            world.append(&batch_of(BatchSpec::default(), &[timestamp], 10)).unwrap();
+        }
+        let second = world.all_batches()[0].len() as u64;
+        let known = world.stop();
+        let file = OpenOptions::new()
+            .write(true)
+            .open(world.path("00000000000000000000.log"))
+            .unwrap();
+        world.reopen(true, known);
+        file.write_all_at(&[0], second + field).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_millis(NOW as u64))
+            .unwrap();
+        assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+        assert_eq!(world.log.apply_retention(NOW + 2_000).unwrap(), 1);
     }
-    let second = world.all_batches()[0].len() as u64;
-    let known = world.stop();
-    let file = OpenOptions::new()
-        .write(true)
-        .open(world.path("00000000000000000000.log"))
-        .unwrap();
-    world.reopen(true, known);
-    file.write_all_at(&[6], second + 16).unwrap();
-    file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_millis(NOW as u64))
-        .unwrap();
-    assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
-    assert_eq!(world.log.apply_retention(NOW + 2_000).unwrap(), 1);
 }
 
 #[test]
@@ -551,4 +554,49 @@ fn a_flipped_bit_in_a_base_offset_is_neither_copied_nor_skipped() {
     assert!(log.read(2, 1, true, COUNT).is_err_and(|error| error.is_damage()));
     assert_eq!(log.fence(2).unwrap(), 3);
     assert_eq!(log.read(3, 1, true, COUNT).unwrap().first_offset, 3);
+}
+
+#[test]
+fn a_truncation_that_meets_damage_makes_the_log_doubtful() {
+    // The magic byte or the base offset, near the cut or only among the batches that tell the state of producers.
+    for (field, distance) in [(16, 2), (5, 2), (16, 8)] {
+        let stopped = stopped(false, true);
+        let log = &stopped.world.log;
+        let first = log.segment_start(COUNT - 1);
+        let file = OpenOptions::new()
+            .write(true)
+            .open(stopped.logs().pop().unwrap())
+            .unwrap();
+        let batch = (COUNT - 1 - distance - first) as u64 * stopped.whole[0].len() as u64;
+        file.write_all_at(&[6], batch + field).unwrap();
+        log.truncate_to(COUNT - 1, NOW).unwrap();
+        assert_eq!(log.doubtful_from(), Some(first), "{field} {distance}");
+    }
+}
+
+#[test]
+fn a_log_that_is_empty_on_purpose_keeps_its_start_after_power_failures() {
+    let mut world = World::new();
+    world.log.truncate_fully_and_start_at(200, NOW).unwrap();
+    let known = Known {
+        replicated: true,
+        ..world.known()
+    };
+    world.reopen(false, known);
+    world.log.lead(NOW);
+    assert_eq!((world.log.log_start(), world.log.end_offset()), (200, 200));
+}
+
+#[test]
+fn a_flipped_bit_in_the_base_offset_of_one_of_the_latest_batches_is_found() {
+    let stopped = stopped(false, true);
+    let file = OpenOptions::new()
+        .write(true)
+        .open(stopped.logs().pop().unwrap())
+        .unwrap();
+    let log = &stopped.world.log;
+    let first = log.segment_start(COUNT - 1);
+    assert!(!log.has_wrong_offset(first));
+    file.write_all_at(&[1], 5).unwrap();
+    assert!(log.has_wrong_offset(first));
 }
