@@ -76,22 +76,6 @@ pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { rest: bytes }
 }
 
-/// Like `batches`, for records that were read from a log at offset `from`. No checksum covers the base offset, so a batch after
-/// a gap is returned only if the next one confirms it. The first batch needs no successor, because the log has checked it. So the
-/// caller can always read again from where this ends.
-pub fn confirmed_batches(bytes: &[u8], from: Offset) -> impl Iterator<Item = Batch<'_>> {
-    let (mut all, mut previous_end) = (batches(bytes), None);
-    std::iter::from_fn(move || {
-        let batch = all.next()?;
-        let is_first = previous_end.is_none();
-        let claimed = previous_end.unwrap_or(from)..batch.header.next_offset();
-        previous_end = Some(claimed.end);
-        let is_confirmed =
-            || Batch::parse(all.rest).map_or(is_first, |next| !claimed.contains(&next.header.base_offset));
-        (batch.header.base_offset <= claimed.start || is_confirmed()).then_some(batch)
-    })
-}
-
 /// Iterator over the batches in a buffer.
 pub struct Batches<'a> {
     rest: &'a [u8],
@@ -102,6 +86,14 @@ impl<'a> Batches<'a> {
     /// or nothing.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
+    }
+
+    /// Whether the batch that was returned last can be trusted although it begins after `expected`. No checksum covers the base
+    /// offset, so the next batch has to agree with it. The first batch of a read needs no successor, because the log has checked
+    /// it. So a caller that stops here can always read again from `expected`.
+    pub fn confirms_gap(&self, expected: Offset, last: &BatchHeader, is_first: bool) -> bool {
+        let claimed = expected..last.next_offset();
+        Batch::parse(self.rest).map_or(is_first, |next| !claimed.contains(&next.header.base_offset))
     }
 }
 

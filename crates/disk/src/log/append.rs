@@ -11,7 +11,7 @@ use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
 use ottla_base::blocking::Attempt;
-use ottla_base::record::batch::{Batch, confirmed_batches};
+use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE, MAGIC};
 use ottla_base::record::validate;
 use ottla_base::record::validate::{Accepted, Origin, Rejection};
@@ -189,7 +189,8 @@ impl Log {
 
     /// Appends batches that were fetched from the leader, with the offsets and leader epochs they already have. Batches
     /// with an epoch above `leader_epoch` were written by a newer leader that this replica does not follow yet. They
-    /// are not appended. Neither are those whose offsets may be damaged: see `confirmed_batches`. Returns the last offset that was appended, if any.
+    /// are not appended. Neither are those whose offsets may be damaged: see `confirms_gap`. Returns the last
+    /// offset that was appended, if any.
     pub fn append_as_follower(
         &self,
         records: &Bytes,
@@ -202,13 +203,17 @@ impl Log {
         self.usable()?;
         self.make_room_for(records.len() as u64, &mut writer);
         let mut last = None;
-        for batch in confirmed_batches(records, self.end_offset()) {
+        let mut rest = batches(records);
+        while let Some(batch) = rest.next() {
             self.check_replicated(&batch)?;
             if batch.header.leader_epoch > leader_epoch {
                 break;
             }
-            let start = self.log_start();
-            if batch.header.base_offset < self.end_offset() {
+            let (start, end) = (self.log_start(), self.end_offset());
+            if batch.header.base_offset > end && !rest.confirms_gap(end, &batch.header, last.is_none()) {
+                break;
+            }
+            if batch.header.base_offset < end {
                 if !self.begins_inside(&batch.header) {
                     return Err(self.out_of_order(&batch.header));
                 }

@@ -7,7 +7,7 @@
 use crate::replication::partition::Partition;
 use bytes::Bytes;
 use ottla_base::machine::{Machine, Written};
-use ottla_base::record::batch::{Batch, confirmed_batches};
+use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{Offset, ProducerId};
 use ottla_disk::log::ReadError;
@@ -79,7 +79,11 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 // A flipped bit in an offset must not make the replay skip segments.
                 let limit = slice.next_segment().unwrap_or(end);
                 // Nothing after a damaged batch is used, because its length may be wrong.
-                for batch in confirmed_batches(&bytes, before).take_while(Batch::is_intact) {
+                let mut rest = batches(&bytes);
+                while let Some(batch) = rest.next().filter(Batch::is_intact) {
+                    if batch.header.base_offset > next && !rest.confirms_gap(next, &batch.header, next == before) {
+                        break;
+                    }
                     show(partition, &batch, &mut apply);
                     if batch.header.is_control() {
                         open.remove(&batch.header.producer_id);
