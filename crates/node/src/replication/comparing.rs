@@ -176,8 +176,7 @@ impl Partition {
         );
         let is_last_resort = is_unclean || (known.last_known_leaders.contains(&own) && !known.may_be_elected(own));
         let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
-        let can_hand_over = known.replicas.len() > 1 && self.brokers.can_step_aside();
-        if known.leader != own || !can_hand_over || !holds(Rule::CompareLogEnds) {
+        if known.leader != own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
             held.comparison = None;
             return;
         }
@@ -195,6 +194,9 @@ impl Partition {
         // Any other unclean election was asked for, so the missing replicas are not waited for.
         let is_unproven = (was_last_resort || (held.log.is_end_unproven() && !is_unclean)) && known.isr.len() == 1;
         let is_needed = is_unproven || held.log.doubtful_from().is_some() || held.comparison.is_some();
+        if is_needed && known.isr.len() > 1 {
+            self.ask_for_restart_if_stuck();
+        }
         held.comparison = is_needed.then(|| Comparison::new(&held.log, known.leader_epoch, self.brokers.now()));
     }
 
@@ -347,9 +349,20 @@ impl Partition {
             "{}-{}: broker {} has records that are missing here, so it will lead",
             self.topic, self.index, fetch.id
         );
+        self.ask_for_restart_if_stuck();
         leader.lock().invite(fetch);
         self.brokers.damage_found.notify_one();
         self.brokers.want_isr(self.topic_id, self.index);
+    }
+
+    /// Serving would make the other replicas drop what is missing here, so the partition stays unavailable instead.
+    fn ask_for_restart_if_stuck(&self) {
+        if !self.brokers.can_step_aside() {
+            error!(
+                "{}-{} is unavailable until this broker is restarted: below metadata.version 3.7-IV2 it cannot let another replica lead",
+                self.topic, self.index
+            );
+        }
     }
 
     fn begin_to_serve(&self, held: &mut Held) {

@@ -105,10 +105,7 @@ impl Held {
     }
 
     fn awaits_repair(&self, brokers: &Brokers) -> bool {
-        self.log.doubtful_from().is_some()
-            && brokers.can_step_aside()
-            && self.expects_followers(brokers)
-            && holds(Rule::AwaitRepair)
+        self.log.doubtful_from().is_some() && self.expects_followers(brokers) && holds(Rule::AwaitRepair)
     }
 
     fn expects_followers(&self, brokers: &Brokers) -> bool {
@@ -172,18 +169,18 @@ mod tests {
     }
 
     #[test]
-    fn a_doubtful_leader_serves_if_the_metadata_version_does_not_let_it_step_aside() {
-        use metadata::MetadataVersion;
-        for (version, serves) in [(MetadataVersion::MINIMUM, true), (MetadataVersion::DEFAULT, false)] {
+    fn at_an_old_metadata_version_a_leader_serves_after_damage_but_a_new_one_that_lacks_records_does_not() {
+        for lacks_records in [false, true] {
             let (_folder, partition) = partition();
-            partition.brokers.set_metadata_version(Some(version));
-            partition.log().doubt_end();
+            partition
+                .brokers
+                .set_metadata_version(Some(metadata::MetadataVersion::MINIMUM));
+            if lacks_records {
+                partition.log().doubt_end();
+            }
             partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2]));
-            assert_eq!(
-                partition.held().accepts_writes(&partition.brokers),
-                serves,
-                "{version:?}"
-            );
+            assert!(!partition.step_aside(0).unwrap());
+            assert_eq!(partition.held().accepts_writes(&partition.brokers), !lacks_records);
         }
     }
 
