@@ -298,13 +298,9 @@ mod tests {
 
     fn fate(driver: &mut Driver, producer: Producer, partition: PartitionId, last_marker: Option<Timestamp>) -> Fate {
         let unended = Unended {
-            producer,
-            topic: "t".into(),
             partition,
             last_marker,
-            markers_kept_since: Timestamp::MIN,
-            began: NO_TIMESTAMP,
-            is_first_of_epoch: true,
+            ..without_marker(producer, NO_TIMESTAMP)
         };
         ask(driver, unended)
     }
@@ -411,13 +407,10 @@ mod tests {
         driver.reload();
         let fates = [decided, decided + 1].map(|markers_kept_since| {
             let unended = Unended {
-                producer,
-                topic: "t".into(),
-                partition: 0,
                 last_marker: Some(decided - 1),
                 markers_kept_since,
-                began: 0,
                 is_first_of_epoch: false,
+                ..without_marker(producer, 0)
             };
             ask(&mut driver, unended)
         });

@@ -315,10 +315,12 @@ impl Segment {
     /// Whether a batch claims offsets of the batch after it, or offsets from `until` on. No checksum covers the base offset, so
     /// this is the only sign of a flipped bit in it. `end` is the readable size of the file.
     pub fn overlaps_next(&self, position: u64, header: &BatchHeader, end: u64, until: Offset) -> io::Result<bool> {
+        if header.next_offset() > until {
+            return Ok(true);
+        }
         let after = position + header.size().unwrap_or(HEADER_SIZE) as u64;
-        let is_fenced = || self.damage().iter().any(|damage| damage.from == after);
-        if header.next_offset() > until || after + HEADER_SIZE as u64 > end || is_fenced() {
-            return Ok(header.next_offset() > until);
+        if after + HEADER_SIZE as u64 > end || self.damage().iter().any(|damage| damage.from == after) {
+            return Ok(false);
         }
         let next = self.header_at(&*self.file()?, after)?;
         Ok(next.is_some_and(|next| next.base_offset < header.next_offset()))

@@ -90,14 +90,16 @@ fn asked(image: &Image, offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopi
 /// Returns all offsets of the group. The caller fills in the topic ids.
 fn all(image: &Image, offsets: Option<&ByTopic>) -> Vec<OffsetFetchResponseTopics> {
     let topics = offsets.into_iter().flatten();
-    let told = topics.map(|(name, partitions)| OffsetFetchResponseTopics {
-        name: name.clone(),
-        topic_id: Uuid::ZERO,
-        partitions: partitions
-            .iter()
-            .filter(|(_, committed)| is_of(committed, image.topic_id(name)))
-            .map(|(index, committed)| told(*index, Some(committed)))
-            .collect(),
+    let told = topics.map(|(name, partitions)| {
+        let id = image.topic_id(name);
+        let current = partitions.iter().filter(|(_, committed)| is_of(committed, id));
+        OffsetFetchResponseTopics {
+            name: name.clone(),
+            topic_id: Uuid::ZERO,
+            partitions: current
+                .map(|(index, committed)| told(*index, Some(committed)))
+                .collect(),
+        }
     });
     told.filter(|topic| !topic.partitions.is_empty()).collect()
 }
