@@ -123,6 +123,10 @@ fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, Str
             history.wrong(format_args!("a reader got a batch with a wrong checksum at {at}"));
             return (found, next);
         }
+        if batch.header.last_offset() < next {
+            let at = batch.header.base_offset;
+            history.wrong(format_args!("a reader at {next} got the earlier batch at {at}"));
+        }
         next = batch.header.next_offset();
         while let Some(begun) = aborted.next_if(|transaction| transaction.first_offset <= batch.header.last_offset()) {
             open.insert(begun.producer_id);

@@ -45,6 +45,10 @@ impl Tail {
 
     /// Makes a batch visible that was written to the end of the log.
     pub fn advance(&mut self, base_offset: Offset, end_offset: Offset, bytes: u64) {
+        // A copy of a compacted log has gaps. `find` would take an offset in one for a part of the batch before it.
+        if base_offset != self.end_offset {
+            self.recent.clear();
+        }
         if self.recent.len() == REMEMBERED {
             self.recent.pop_front();
         }

@@ -3,6 +3,7 @@
 use crate::log::CleanerLimits;
 use crate::log::tests::compacting::{compacted, table};
 use crate::log::tests::world::World;
+use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::{Offset, Timestamp};
@@ -40,6 +41,11 @@ fn compaction_of_random_logs_keeps_the_latest_values_offsets_and_order() {
         }
         world.roll_and_clean();
         world.roll_and_clean();
+        let copy = compacted();
+        for batch in world.all_batches() {
+            copy.log.append_as_follower(&batch, 0, world.now).unwrap();
+        }
+        [&world, &copy].into_iter().for_each(read_at_every_offset);
         let mut keys = HashSet::new();
         let twice = world
             .records()
@@ -47,6 +53,17 @@ fn compaction_of_random_logs_keeps_the_latest_values_offsets_and_order() {
             .filter(|record| !keys.insert(record.1.clone()))
             .count();
         assert_eq!(twice, 0, "seed {seed}: every key once");
+    }
+}
+
+/// A read begins with the batch that holds the offset. In a gap, it begins with the next batch.
+fn read_at_every_offset(world: &World) {
+    let (all, end) = (world.all_batches(), world.log.end_offset());
+    let headers = Vec::from_iter(all.iter().flat_map(|bytes| batches(bytes)).map(|batch| batch.header));
+    for offset in 0..end {
+        let wanted = headers.iter().find(|header| header.last_offset() >= offset).unwrap();
+        let found = world.log.read(offset, 1, true, end).unwrap();
+        assert_eq!(found.first_offset, wanted.base_offset, "at {offset}");
     }
 }
 
