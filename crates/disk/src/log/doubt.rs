@@ -7,6 +7,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::locks::atomic::Ordering;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, Timestamp};
+use std::fs::File;
 use std::io;
 use tracing::{error, warn};
 
@@ -60,6 +61,26 @@ impl Log {
         doubted
             .inspect_err(|error| error!("{} cannot be marked as doubtful: {error}", self.name))
             .is_ok()
+    }
+
+    /// If `error` says that a file is missing, this puts empty files in the place of closed segments that somebody has deleted.
+    /// From then on, the loss is handled like any other damage. Returns whether there was such a segment.
+    pub(super) fn replace_deleted_files(&self, error: &io::Error) -> bool {
+        if error.kind() != io::ErrorKind::NotFound {
+            return false;
+        }
+        may_take_long(|| {
+            // Files are renamed and removed only under this lock.
+            let _writer = self.writer();
+            let segments = self.segments();
+            let closed = segments.iter().rev().skip(1).filter(|_| self.usable().is_ok());
+            let paths = closed.map(|segment| segment.log_path());
+            let replaced = paths.filter(|path| File::create_new(path).is_ok());
+            replaced
+                .inspect(|path| error!("{} was deleted while it was in use", path.display()))
+                .count()
+                > 0
+        })
     }
 
     /// Call this when the records below `start` were deleted on purpose. They are no longer missing, and must not be copied again.

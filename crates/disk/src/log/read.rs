@@ -175,6 +175,7 @@ impl Log {
                 log_start: self.log_start(),
                 end: view.end,
             }),
+            Err(ReadError::Io(error)) if self.replace_deleted_files(&error) => Err(ReadError::Corrupt),
             found => found.map(|slice| slice.unwrap_or(nothing)),
         }
     }

@@ -6,7 +6,7 @@ use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::{NO_TIMESTAMP, Timestamp};
+use ottla_base::types::Timestamp;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,9 +18,11 @@ impl Log {
         self.usable()?;
         let settings = self.settings();
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
-        // lock is fast. An error means nothing here, because a truncation may be removing the files.
-        if matches!(self.expendable(&self.segments(), &settings, now), Ok(0)) {
-            return Ok(0);
+        // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
+        match self.expendable(&self.segments(), &settings, now) {
+            Ok(0) => return Ok(0),
+            Ok(_) => {}
+            Err(error) => drop(self.replace_deleted_files(&error)),
         }
         let mut writer = self.writer();
         self.guarded(self.retain(&mut writer, &settings, now))
@@ -122,17 +124,15 @@ impl Log {
 }
 
 fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
-    if settings.retention_ms < 0 {
-        return Ok(false);
-    }
-    let mut latest = match segment.largest() {
+    Ok(settings.retention_ms >= 0 && now.saturating_sub(latest_time(segment)?) > settings.retention_ms)
+}
+
+/// The time from which a segment's age counts. Without any timestamp, that is the modification time of its file.
+fn latest_time(segment: &Segment) -> io::Result<Timestamp> {
+    match segment.latest_possible_timestamp() {
+        Ok(..0) => segment.modified(),
         // A bad sector must not take the whole log dir offline at every start.
-        Err(error) if limits::is_bad_sector(&error) => NO_TIMESTAMP,
-        largest => largest?.timestamp,
-    };
-    if latest < 0 || segment.may_hide_timestamps() {
-        // No record has a timestamp, or the latest ones cannot be read. Then the file's modification time counts.
-        latest = latest.max(segment.modified()?);
+        Err(error) if limits::is_bad_sector(&error) => segment.modified(),
+        latest => latest,
     }
-    Ok(now.saturating_sub(latest) > settings.retention_ms)
 }

@@ -24,7 +24,7 @@ impl Log {
     pub fn offset_for_timestamp(&self, timestamp: Timestamp) -> Result<Option<TimedOffset>, ReadError> {
         let start = self.log_start();
         for segment in self.segments().iter() {
-            if segment.largest()?.timestamp < timestamp {
+            if segment.latest_possible_timestamp()? < timestamp {
                 continue;
             }
             let hint = segment

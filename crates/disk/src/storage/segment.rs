@@ -440,10 +440,14 @@ impl Segment {
         Ok(self.learn(found))
     }
 
-    /// Whether the segment may have records that are later than `largest`, in or behind damage.
-    pub fn may_hide_timestamps(&self) -> bool {
+    /// The largest timestamp. If damage may hide later records, it is at least the modification time of the file.
+    pub fn latest_possible_timestamp(&self) -> io::Result<Timestamp> {
+        let largest = self.largest()?.timestamp;
         let has_met_damage = self.state().has_met_damage;
-        has_met_damage || !self.damage().is_empty()
+        if has_met_damage || !self.damage().is_empty() {
+            return Ok(largest.max(self.modified()?));
+        }
+        Ok(largest)
     }
 
     fn note_walk(&self, walked: Result<(), SegmentError>) -> io::Result<()> {

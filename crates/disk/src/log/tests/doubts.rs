@@ -497,8 +497,48 @@ fn records_in_or_behind_a_damaged_header_do_not_expire_with_older_ones() {
         file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_millis(NOW as u64))
             .unwrap();
         assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+        if field == 16 {
+            assert!(
+                world
+                    .log
+                    .offset_for_timestamp(NOW)
+                    .is_err_and(|error| error.is_damage())
+            );
+        }
         assert_eq!(world.log.apply_retention(NOW + 2_000).unwrap(), 1);
     }
+}
+
+#[test]
+fn a_segment_file_that_is_deleted_while_the_log_is_open_counts_as_damage() {
+    for is_retention_first in [false, true] {
+        let mut stopped = stopped(true, true);
+        stopped.world.reopen(true, stopped.known);
+        std::fs::remove_file(&stopped.logs()[0]).unwrap();
+        let log = &stopped.world.log;
+        if is_retention_first {
+            assert_eq!(log.apply_retention(NOW).unwrap(), 0);
+        }
+        assert!(log.read(1, 1, true, COUNT).is_err_and(|error| error.is_damage()));
+        log.doubt_around(1).unwrap();
+        log.copy_again(NOW).unwrap();
+        assert_eq!((log.end_offset(), log.doubtful_from()), (0, None));
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_bad_sector_does_not_stop_retention() {
+    let mut stopped = stopped(true, true);
+    stopped.world.reopen(true, stopped.known);
+    let first = stopped.logs().remove(0);
+    std::fs::remove_file(&first).unwrap();
+    // The first pages of this file cannot be read, with the same error as a bad sector.
+    std::os::unix::fs::symlink("/proc/self/mem", &first).unwrap();
+    let log = &stopped.world.log;
+    assert!(log.read(0, 1, true, COUNT).is_err_and(|error| error.is_damage()));
+    assert_eq!(log.apply_retention(NOW).unwrap(), 0);
+    assert!(log.apply_retention(i64::MAX).unwrap() > 0);
 }
 
 #[test]
