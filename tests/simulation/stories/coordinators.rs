@@ -8,13 +8,15 @@ use crate::damage::{Damage, lose_unflushed_changes, take_copy};
 use crate::readers::read_all;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
-use crate::topics::PARTS;
+use crate::topics::{NUMBERS, PARTS};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::{disk, net};
 use ottla_schema::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreateTopicsResponse;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
+use ottla_schema::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic};
+use ottla_schema::offset_commit_response::OffsetCommitResponse;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -50,6 +52,9 @@ pub const ALL: &[Story] = &[
     }),
     story("slow-coordinator-and-new-topic", CLUSTER, |stage| {
         Box::pin(slow_coordinator_and_new_topic(stage))
+    }),
+    story("commit-beside-deleted-topic", CLUSTER, |stage| {
+        Box::pin(commit_beside_deleted_topic(stage))
     }),
     story("lost-marker", ALONE, |stage| Box::pin(lost_marker(stage))),
     story("lost-transaction", ALONE, |stage| Box::pin(lost_transaction(stage))),
@@ -399,6 +404,34 @@ async fn slow_coordinator_and_new_topic(stage: &Stage) {
     let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
     if !is_committed || !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
         stage.history.wrong("the transaction in the new topic has no marker");
+    }
+}
+
+/// The coordinator's broker is still removing the logs of a deleted topic when a commit names that topic and another one.
+async fn commit_beside_deleted_topic(stage: &Stage) {
+    stage.commit(1).await;
+    stage.let_lead(1).await;
+    stage.commit(2).await;
+    let coordinator = stage.cluster.life(1).expect("a node that runs");
+    coordinator.slowness_ms.store(3_000, Ordering::Relaxed);
+    create_parts_again().await;
+    coordinator.slowness_ms.store(0, Ordering::Relaxed);
+    let topic = |name: &str| OffsetCommitRequestTopic {
+        name: name.into(),
+        partitions: vec![Default::default()],
+        ..Default::default()
+    };
+    let request = OffsetCommitRequest {
+        group_id: "group".into(),
+        topics: vec![topic(NUMBERS.name), topic(PARTS.name)],
+        ..Default::default()
+    };
+    let answer: OffsetCommitResponse = Client::new("group", "").ask(1, &request, 8).await.expect("an answer");
+    let other = answer.topics.iter().find(|topic| topic.name == NUMBERS.name);
+    if other.is_none_or(|topic| topic.partitions[0].error_code != 0) {
+        stage
+            .history
+            .wrong(format_args!("the other topic is refused: {other:?}"));
     }
 }
 

@@ -35,7 +35,8 @@ pub async fn handle(
             ..OffsetCommitResponse::default()
         };
     }
-    let image = metadata.image();
+    // The image of the coordinators. With an older one, a topic that is being deleted would make the whole commit fail.
+    let image = metadata.published.newest();
     let asked = std::mem::take(&mut request.topics);
     let mut answered = Answered::default();
     for topic in asked {

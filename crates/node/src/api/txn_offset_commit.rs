@@ -49,11 +49,12 @@ pub async fn handle(
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return denied(request, ErrorCode::GroupAuthorizationFailed);
     }
-    let image = metadata.image();
+    // As in OffsetCommit.
+    let newest = metadata.published.newest();
     let mut answered = Answered::default();
     let asked = std::mem::take(&mut request.topics);
     for mut topic in asked {
-        let (known, missing) = match identify(cx, &image, &mut topic) {
+        let (known, missing) = match identify(cx, &newest, &mut topic) {
             Ok(found) => split(found, topic),
             Err(error) => (TxnOffsetCommitRequestTopic::default(), refused(topic, error)),
         };
@@ -66,7 +67,7 @@ pub async fn handle(
     }
     if !request.topics.is_empty() {
         let request = Arc::new(request);
-        let judged = commit(cx, partitions, coordinators, &image, &request)
+        let judged = commit(cx, partitions, coordinators, &metadata.image(), &request)
             .await
             .map_err(|error| for_version(error, cx.prefix.version));
         let response = answer_to_transactional_commit(&metadata.config(), &request, judged);
