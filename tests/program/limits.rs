@@ -1,12 +1,14 @@
 //! Combinations of limits: the largest value that one setting allows must work in all other parts of the broker.
 
-use crate::support::client::{Client, frame, produce_request};
+use crate::support::client::{Client, fetch_request, frame, produce_request};
 use crate::support::cluster::{Cluster, PATIENCE, led_by, reassign};
 use crate::support::log::FIRST_TIMESTAMP;
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
+use ottla_schema::fetch_request::FetchPartition;
+use ottla_schema::fetch_response::FetchResponse;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::offset_commit_response::OffsetCommitResponse;
 use ottla_schema::offset_fetch_request::OffsetFetchRequest;
@@ -14,6 +16,7 @@ use ottla_schema::offset_fetch_response::OffsetFetchResponse;
 use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::produce_response::ProduceResponse;
 use ottla_schema::{offset_commit_request as commit, offset_fetch_request as committed};
+use std::thread;
 use std::time::Instant;
 
 /// The default of `socket.request.max.bytes`.
@@ -294,4 +297,37 @@ fn a_response_to_many_invalid_batches_stays_small() {
         .map(|batch| batch.record_errors.len());
     assert_eq!((named.clone().min(), named.sum::<usize>()), (Some(1), 10_090));
     broker.stop();
+}
+
+/// Large requests have two threads. Each append wakes the waiting fetches, which take longer to read than the next append to come.
+#[test]
+fn large_fetches_that_wait_leave_time_for_other_large_requests() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let connect = || Client::connect(broker.address()).unwrap();
+    let (mut producer, mut other, mut waiting) = (connect(), connect(), [connect(), connect()]);
+    assert_eq!(producer.create_topic("t", 1, &[]).unwrap(), 0);
+    let mut large = fetch_request("t", 0, 0);
+    large.topics[0]
+        .partitions
+        .extend((1..10_000).map(|partition| FetchPartition {
+            partition,
+            ..Default::default()
+        }));
+    let mut endless = large.clone();
+    (endless.max_wait_ms, endless.min_bytes, endless.max_bytes) = (i32::MAX, i32::MAX, i32::MAX);
+    for client in &mut waiting {
+        client.ask(12, &endless).unwrap();
+    }
+    thread::scope(|scope| {
+        let asking = scope.spawn(|| {
+            for _ in 0..3 {
+                let _: FetchResponse = other.call(12, &large).unwrap();
+            }
+        });
+        while !asking.is_finished() {
+            assert_eq!(produce(&mut producer, "t", record(b"", 1)), 0);
+        }
+    });
+    broker.kill();
 }

@@ -205,6 +205,9 @@ pub struct Opening {
 /// Maximum memory for all sessions: enough for a thousand consumers with a thousand partitions each.
 const MOST_BYTES: usize = 256 << 20;
 
+/// A session ends if more of its partitions fail. Each response repeats them, so tiny requests would cause a lot of work.
+const MOST_FAILED: usize = 5_000;
+
 /// All fetch sessions of a broker.
 pub struct Sessions {
     cache: Mutex<Cache>,
@@ -323,11 +326,13 @@ impl Sessions {
                 ..
             } => {
                 answers.retain(|(key, answer)| session.tell(key, answer));
-                if self.give_back(id, expected_epoch, session) {
-                    Ok(id)
-                } else {
-                    Err((ErrorCode::InvalidFetchSessionEpoch, id))
+                if !self.give_back(id, expected_epoch, session) {
+                    return Err((ErrorCode::InvalidFetchSessionEpoch, id));
                 }
+                if answers.iter().filter(|(_, answer)| answer.error_code != 0).count() > MOST_FAILED {
+                    self.cache.lock().remove(id);
+                }
+                Ok(id)
             }
         }
     }
@@ -517,6 +522,23 @@ mod tests {
         let fetch = sessions.open(Uptime(0), opening(0, 0, &[0, 1])).unwrap();
         let mut answers = vec![answer(0, 5, b""), answer(1, 5, b"")];
         assert_eq!(sessions.close(Uptime(0), fetch, &mut answers, new_session()), Ok(7));
+    }
+
+    #[test]
+    fn a_session_with_very_many_failed_partitions_ends() {
+        for (count, error) in [
+            (MOST_FAILED, None),
+            (MOST_FAILED + 1, Some(ErrorCode::FetchSessionIdNotFound)),
+        ] {
+            let sessions = Sessions::new(10, 1000);
+            session_over_two(&sessions);
+            let partitions = Vec::from_iter(0..count as i32);
+            let fetch = sessions.open(Uptime(1), opening(7, 1, &partitions)).unwrap();
+            let mut answers = Vec::from_iter(partitions.iter().map(|partition| answer(*partition, -1, b"")));
+            answers.iter_mut().for_each(|(_, answer)| answer.error_code = 29);
+            assert_eq!(sessions.close(Uptime(1), fetch, &mut answers, new_session()), Ok(7));
+            assert_eq!(sessions.open(Uptime(2), opening(7, 2, &[])).err(), error);
+        }
     }
 
     #[test]
