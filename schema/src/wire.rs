@@ -15,8 +15,8 @@ use std::mem::size_of;
 const BUDGET_PER_BYTE: usize = 8;
 const BUDGET_FIXED: usize = 1 << 20;
 
-/// The length of the longest valid topic name.
-const LONGEST_TOPIC: usize = 249;
+/// Kafka's limit for topic names. A log's folder is named `topic-partition`, and file names have at most 255 characters.
+pub const LONGEST_TOPIC: usize = 249;
 /// Limit for the copies of topic names, one for each partition in a request. It is enough for 290,000 partitions whose
 /// topics have the longest names.
 const BUDGET_OF_NAMES: usize = 64 << 20;

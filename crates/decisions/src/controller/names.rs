@@ -1,10 +1,8 @@
 //! Valid topic names, and topics whose metrics would have the same name.
 
 use compact_str::CompactString;
+use ottla_schema::wire::LONGEST_TOPIC;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Kafka's limit. A log directory is named `topic-partition`, and file names have at most 255 characters.
-const LONGEST_NAME: usize = 249;
 
 /// Checks a topic name. The error has Kafka's wording.
 pub fn check_topic_name(name: &str) -> Result<(), String> {
@@ -13,8 +11,8 @@ pub fn check_topic_name(name: &str) -> Result<(), String> {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
         ".." => "'..' is not allowed".to_owned(),
-        name if name.encode_utf16().count() > LONGEST_NAME => {
-            format!("the length of '{name}' is longer than the max allowed length {LONGEST_NAME}")
+        name if name.encode_utf16().count() > LONGEST_TOPIC => {
+            format!("the length of '{name}' is longer than the max allowed length {LONGEST_TOPIC}")
         }
         name if !name.chars().all(legal) => {
             format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
