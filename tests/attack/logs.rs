@@ -189,6 +189,28 @@ fn records_that_cannot_be_flushed_are_not_acknowledged_even_after_a_retry() {
     assert!(connect().metadata().is_ok(), "the other one is not");
 }
 
+#[test]
+fn a_log_dir_without_logs_goes_offline_if_its_disk_refuses_a_new_one() {
+    let folder = TestFolder::make();
+    let faults = Faults::new(folder.path());
+    let broker = faults.under(two_dirs(&folder).1).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    faults.only_in("/refused-0");
+    faults.syncs_fail(true);
+    assert_eq!(client.create_topic("refused", 1, &[]).unwrap(), 0);
+    let until = Instant::now() + Duration::from_secs(60);
+    loop {
+        let answer: DescribeLogDirsResponse = client.call(4, &DescribeLogDirsRequest::default()).unwrap();
+        if answer.results.iter().any(|dir| dir.error_code == STORAGE_ERROR) {
+            break;
+        }
+        assert!(Instant::now() < until, "both log dirs are still online");
+    }
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    let records = batch("r", 1, 100, BatchSpec::default());
+    assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+}
+
 /// More requests than the broker has threads that may wait for a disk.
 const WRITERS: i64 = 600;
 

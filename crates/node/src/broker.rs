@@ -384,7 +384,7 @@ async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fet
     fetchers.begin(lifecycle.shared_epoch());
     placing::tell_before_leading(
         &services.partitions.hosting,
-        &services.metadata.published,
+        &lifecycle.shared_epoch(),
         &*services.controller.channel,
     )
     .await;

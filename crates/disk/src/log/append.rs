@@ -197,11 +197,21 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Option<Offset>, Rejection> {
+        let mut writer = self.writer();
+        self.make_room_for(records.len() as u64, &mut writer);
+        self.append_copied(&mut writer, records, leader_epoch, now)
+    }
+
+    /// Appends batches from the leader or from a spare segment.
+    pub(super) fn append_copied(
+        &self,
+        writer: &mut Writer,
+        records: &Bytes,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<Option<Offset>, Rejection> {
         self.usable()?;
         let settings = self.settings();
-        let mut writer = self.writer();
-        self.usable()?;
-        self.make_room_for(records.len() as u64, &mut writer);
         let mut last = None;
         let mut rest = batches(records);
         while let Some(batch) = rest.next() {
@@ -219,17 +229,17 @@ impl Log {
                 }
                 // A segment cannot hold offsets below its own base offset, so a new one is created.
                 self.guarded(
-                    self.start_over(&mut writer, batch.header.base_offset, now)
+                    self.start_over(writer, batch.header.base_offset, now)
                         .map_err(half_done),
                 )?;
             }
-            self.append_replicated(&mut writer, &batch, &settings, now)?;
+            self.append_replicated(writer, &batch, &settings, now)?;
             if self.log_start() < start {
-                self.guarded(self.cut_start(&writer, start))?;
+                self.guarded(self.cut_start(writer, start))?;
             }
             last = Some(batch.header.last_offset());
         }
-        self.release_spares(&mut writer, now);
+        self.release_spares(writer, now);
         Ok(last)
     }
 

@@ -14,6 +14,7 @@ use ottla_base::types::{Offset, PartitionId, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fmt, io};
 
@@ -53,6 +54,8 @@ pub struct Dir {
     lock: Mutex<Option<File>>,
     offline: AtomicBool,
     why_unusable: Option<String>,
+    /// Set if the disk has refused a new log. Housekeeping then takes the dir offline.
+    pub(crate) failure: OnceLock<String>,
     pub(crate) last_stop: LastStop,
     pub(crate) extents: Extents,
     /// Content of each checkpoint file, as it was last read or written.
@@ -98,6 +101,7 @@ impl Dir {
             extents,
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
+            failure: OnceLock::new(),
         }))
     }
 
@@ -113,6 +117,7 @@ impl Dir {
             extents: Extents::none(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
+            failure: OnceLock::new(),
         }
     }
 

@@ -145,6 +145,13 @@ impl LogDirs {
         broken.is_some_and(|broken| broken.dir.is_online())
     }
 
+    /// The id of the log dir in which this log could not be created because the disk is full or broken.
+    pub fn failed_dir_of(&self, topic: &str, partition: PartitionId) -> Option<Uuid> {
+        let table = self.table();
+        let dir = &table.broken.get(&(topic.to_string(), partition))?.dir;
+        dir.failure.get().and(dir.id())
+    }
+
     pub fn has_offline_dir(&self) -> bool {
         self.dirs.iter().any(|dir| !dir.is_online())
     }
@@ -209,6 +216,10 @@ impl LogDirs {
             Ok(log) => Arc::new(log),
             Err(error) => {
                 let reason = format!("{topic}-{partition} cannot be created in {path}: {error}");
+                // Otherwise this dir would keep the fewest logs, and all later logs would fail in it, too.
+                if limits::is_of_disk(&error) && dir.failure.set(reason.clone()).is_ok() {
+                    self.attention.notify_one();
+                }
                 let broken = Broken {
                     dir,
                     reason: reason.clone(),
@@ -271,7 +282,7 @@ impl LogDirs {
                 return Err(missing("its log dir is offline"));
             }
         }
-        let free = online().filter(|dir| !table.cordoned.contains(dir.path()));
+        let free = online().filter(|dir| !table.cordoned.contains(dir.path()) && dir.failure.get().is_none());
         let fewest = free.min_by_key(|dir| dir.logs.load(Ordering::Relaxed));
         // The controller may have assigned this replica just before all dirs were cordoned, so a cordoned dir is used
         // then.

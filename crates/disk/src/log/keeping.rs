@@ -140,9 +140,13 @@ impl LogDirs {
         !self.table().doomed.is_empty() || self.all().iter().any(|hosted| hosted.log.awaits_deletion())
     }
 
-    /// Finds logs that failed during a write, and takes their log dirs offline.
+    /// Takes the log dirs offline in which a write has failed, or the creation of a log.
     pub fn collect_failed(&self) -> Vec<FailedDir> {
-        self.each(|hosted| hosted.log.usable())
+        let mut failed = self.each(|hosted| hosted.log.usable());
+        for dir in self.dirs().iter().filter(|dir| dir.is_online()) {
+            failed.extend(dir.failure.get().map(|reason| self.failed(dir, reason.clone())));
+        }
+        failed
     }
 
     /// Clean shutdown: closes all logs, writes the checkpoints, then the marker of the clean shutdown, and removes the

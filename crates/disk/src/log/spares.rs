@@ -2,16 +2,19 @@
 //!
 //! The leader's log may be damaged, too, in another place. Then a spare segment may have the only good copy of some records.
 //! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end, and all of them are when
-//! the disk is nearly full.
+//! the disk is nearly full. A copy of its transaction index lies beside each spare.
 
 use crate::log::replica::{Log, Writer, segment_of};
-use crate::storage::folder::{SPARE, file_name};
+use crate::storage::folder::{SPARE, TXN_INDEX, file_name};
 use crate::storage::limits::disk_space;
 use crate::storage::replace::remove_if_there;
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
+use crate::storage::txn_index::{self, AbortedTxn};
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
+use ottla_base::record::build::BatchSpec;
+use ottla_base::record::control::EndMarker;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
@@ -153,19 +156,24 @@ impl Log {
         let first = first.filter(|(_, header)| header.base_offset <= wanted.start);
         let (position, start) = first.map_or((0, segment.base_offset), |(at, header)| (at, header.base_offset));
         let offsets = start..wanted.end;
-        let path = self.spare_path(&offsets);
-        if path.exists() || !self.has_room_for(segment.size() - position) {
+        let [path, aborted] = self.spare_paths(&offsets);
+        if path.exists() {
             return Ok(());
         }
         crash_point::reached();
         if wanted.start < segment.base_offset {
             fs::hard_link(segment.log_path(), &path)?;
+        } else if !self.has_room_for(segment.size() - position) {
+            return Err(io::ErrorKind::StorageFull.into());
         } else {
             // The truncation shortens this file, so a link would lose the records, too.
             copy_part(&segment.log_path(), position..segment.size(), &path)
                 .inspect_err(|_| drop(remove_if_there(&path)))?;
         }
         self.writer().spares.files.push(offsets);
+        if segment.txn_index.file.count() > 0 {
+            copy_part(&segment.txn_index.file.path(), 0..u64::MAX, &aborted)?;
+        }
         Ok(())
     }
 
@@ -205,24 +213,29 @@ impl Log {
         has_grown
     }
 
+    /// Whether spares have records beyond the end of the log.
+    pub fn has_spares(&self) -> bool {
+        let end = self.end_offset();
+        self.writer().spares.files.iter().any(|offsets| offsets.end > end)
+    }
+
     /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
-    /// doubtful again from there on.
+    /// doubtful again from there on. After a crash, this continues where it has stopped.
     pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {
         let mut files = self.writer().spares.files.clone();
         let end = self.end_offset();
         files.retain(|offsets| offsets.end > end);
-        if files.is_empty() || self.doubtful_from().is_some() {
-            return Ok(());
-        }
         warn!(
             "{}: the copy was not finished, so its old segments are used from offset {end} on",
             self.name
         );
         files.sort_by_key(|offsets| offsets.start);
         may_take_long(|| {
-            self.doubt(end)?;
+            self.doubt_end();
             for file in files {
                 self.append_from(&file, 0, Wanted::All, leader_epoch, now);
+                // The disk may not have room for all of them twice.
+                self.delete_expired_files(now)?;
             }
             Ok(())
         })
@@ -230,18 +243,29 @@ impl Log {
 
     /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
     fn append_from(&self, offsets: &Range<Offset>, position: u64, wanted: Wanted, epoch: LeaderEpoch, now: Timestamp) {
+        let [path, aborted] = self.spare_paths(offsets);
         let append = || -> io::Result<()> {
             crash_point::before_opening()?;
-            let file = File::open(self.spare_path(offsets))?;
+            let file = File::open(&path)?;
+            // Only this mode passes over damage.
+            let aborted = if wanted == Wanted::All {
+                read_aborted(&aborted)
+            } else {
+                Vec::new()
+            };
             let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
-            while let Some(next) = next_intact(&mut scan, wanted.start(self.end_offset()))? {
+            let fits = |header: &BatchHeader| {
                 let epochs = self.latest_epoch().unwrap_or(-1)..=epoch;
-                let fits = epochs.contains(&next.header.leader_epoch) && next.header.next_offset() <= offsets.end;
-                if !fits || !wanted.includes(&next, self.end_offset()) {
-                    break;
+                epochs.contains(&header.leader_epoch) && header.next_offset() <= offsets.end
+            };
+            while let Some(next) = next_intact(&mut scan, wanted.start(self.end_offset()), fits)? {
+                if !wanted.includes(&next, self.end_offset()) {
+                    return Ok(());
                 }
-                self.append_as_follower(&next.bytes, epoch, now)
-                    .map_err(|rejection| io::Error::other(rejection.message.to_string()))?;
+                if next.follows_damage {
+                    self.restore_aborts(&aborted, next.header.base_offset, now)?;
+                }
+                self.append_from_spare(&next.bytes, epoch, now)?;
                 self.writer().spares.stopped_at = Some(Bookmark {
                     file: offsets.clone(),
                     position: scan.position(),
@@ -251,11 +275,45 @@ impl Log {
                     break;
                 }
             }
-            Ok(())
+            self.restore_aborts(&aborted, offsets.end, now)
         };
         if let Err(error) = append() {
-            warn!("{} cannot be used: {error}", self.spare_path(offsets).display());
+            warn!("{} cannot be used: {error}", path.display());
         }
+    }
+
+    /// Writes the ABORT markers again that were lost between the end of the log and `until`. Otherwise the producer's next
+    /// marker would commit the aborted records.
+    fn restore_aborts(&self, aborted: &[AbortedTxn], until: Offset, now: Timestamp) -> io::Result<()> {
+        let is_lost = |txn: &&AbortedTxn| (self.end_offset()..until).contains(&txn.last_offset);
+        for txn in aborted.iter().filter(is_lost) {
+            let producer = self.producer(txn.producer_id);
+            let Some(producer) = producer.filter(|producer| producer.txn_first_offset.is_some()) else {
+                continue;
+            };
+            let spec = BatchSpec {
+                base_offset: txn.last_offset,
+                leader_epoch: self.latest_epoch().unwrap_or(-1),
+                producer_id: txn.producer_id,
+                producer_epoch: producer.epoch,
+                ..BatchSpec::default()
+            };
+            let marker = EndMarker {
+                commit: false,
+                coordinator_epoch: producer.coordinator_epoch,
+                timestamp: producer.last_timestamp,
+            };
+            self.append_from_spare(&marker.batch(spec), spec.leader_epoch, now)?;
+        }
+        Ok(())
+    }
+
+    /// Unlike an append of fetched records, this never deletes spares to make room. They may be the only copy.
+    fn append_from_spare(&self, batch: &Bytes, epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {
+        let appended = self.append_copied(&mut self.writer(), batch, epoch, now);
+        appended
+            .map(drop)
+            .map_err(|rejection| io::Error::other(rejection.message.to_string()))
     }
 
     /// Deletes all spares, because the copy is complete. Their records beyond its end are not part of the partition.
@@ -265,7 +323,7 @@ impl Log {
 
     /// Deletes all spares if the disk would be too full after these bytes were appended.
     pub(super) fn make_room_for(&self, bytes: u64, writer: &mut Writer) {
-        if writer.spares.files.is_empty() || self.has_room_for(bytes) {
+        if writer.spares.files.is_empty() || self.usable().is_err() || self.has_room_for(bytes) {
             return;
         }
         warn!(
@@ -278,7 +336,10 @@ impl Log {
     fn remove_spares(&self, writer: &mut Writer) {
         for offsets in std::mem::take(&mut writer.spares.files) {
             // If the disk has failed, the next append will say so.
-            let _ = remove_if_there(&self.spare_path(&offsets));
+            let _ = self
+                .spare_paths(&offsets)
+                .iter()
+                .try_for_each(|path| remove_if_there(path));
         }
     }
 
@@ -290,19 +351,35 @@ impl Log {
     pub(super) fn release_spares(&self, writer: &mut Writer, now: Timestamp) {
         let is_copied = |offsets: &mut Range<Offset>| offsets.end <= self.end_offset();
         for offsets in writer.spares.files.extract_if(.., is_copied) {
-            writer.set_aside.push((now, self.spare_path(&offsets)));
+            writer
+                .set_aside
+                .extend(self.spare_paths(&offsets).map(|path| (now, path)));
             self.place.attention.notify_one();
         }
     }
 
-    fn spare_path(&self, offsets: &Range<Offset>) -> PathBuf {
-        let suffix = format!(".{}{SPARE}", offsets.end);
-        self.folder.named(&file_name(offsets.start, &suffix))
+    /// The file with the batches of a spare, and that with its aborted transactions.
+    fn spare_paths(&self, offsets: &Range<Offset>) -> [PathBuf; 2] {
+        ["", TXN_INDEX].map(|kind| {
+            let suffix = format!(".{}{kind}{SPARE}", offsets.end);
+            self.folder.named(&file_name(offsets.start, &suffix))
+        })
     }
 }
 
-/// The next intact batch that has offsets from `from` on.
-fn next_intact(scan: &mut Scan<'_>, from: Offset) -> io::Result<Option<SpareBatch>> {
+/// The valid entries of a transaction index. A spare without aborted transactions has no such file.
+fn read_aborted(path: &Path) -> Vec<AbortedTxn> {
+    let bytes = fs::read(path).unwrap_or_default();
+    bytes.as_chunks().0.iter().filter_map(txn_index::decode).collect()
+}
+
+/// The next intact batch that has offsets from `from` on. No checksum covers the base offset and the leader epoch, so a batch also
+/// counts as damaged if it overlaps the next one or if `fits` refuses it. If that refuses two in a row, the rest is outdated.
+fn next_intact(
+    scan: &mut Scan<'_>,
+    from: Offset,
+    fits: impl Fn(&BatchHeader) -> bool,
+) -> io::Result<Option<SpareBatch>> {
     let mut follows_damage = false;
     loop {
         let expected = scan.next_offset();
@@ -312,21 +389,27 @@ fn next_intact(scan: &mut Scan<'_>, from: Offset) -> io::Result<Option<SpareBatc
                 follows_damage = false;
                 continue;
             }
-            Scanned::Batch { position, header } => match scan.intact_batch(position, &header)? {
-                Some(bytes) => {
-                    let bytes = Bytes::copy_from_slice(bytes);
+            Scanned::Batch { header, .. } if follows_damage && !fits(&header) => return Ok(None),
+            Scanned::Batch { position, header } => {
+                let overlaps =
+                    |next: BatchHeader| next.is_plausible(expected) && next.base_offset < header.next_offset();
+                let is_misplaced = header.base_offset > expected && scan.peek()?.is_some_and(overlaps);
+                if let Some(bytes) = scan
+                    .intact_batch(position, &header)?
+                    .filter(|_| fits(&header) && !is_misplaced)
+                {
                     return Ok(Some(SpareBatch {
                         header,
-                        bytes,
+                        bytes: Bytes::copy_from_slice(bytes),
                         follows_damage,
                     }));
                 }
-                None => position,
-            },
+                position
+            }
             Scanned::Broken { position } => position,
         };
         follows_damage = true;
-        scan.skip_to(position, expected);
+        scan.skip_to(position + 1, expected);
         if !scan.resynchronize()? {
             return Ok(None);
         }

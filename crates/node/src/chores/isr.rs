@@ -4,18 +4,17 @@
 //! This is Kafka's AlterPartitionManager (KIP-497). Only one AlterPartition request is under way at a time.
 
 use crate::quorum::controller_channel::ControllerChannel;
-use crate::quorum::observer::Published;
 use crate::replication::hosting::Hosting;
 use crate::replication::leader::IsrProposal;
 use crate::replication::partition::Partition;
 use ottla_base::clock::milliseconds;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
-use ottla_decisions::metadata::Image;
 use ottla_schema::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};
 use ottla_schema::alter_partition_response::AlterPartitionResponse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
@@ -30,7 +29,7 @@ const LONGEST_LOOK: i64 = 60_000;
 /// Runs until `stop` changes.
 pub async fn run(
     hosting: Arc<Hosting>,
-    published: Arc<Published>,
+    broker_epoch: Arc<AtomicI64>,
     channel: Arc<dyn ControllerChannel>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -45,7 +44,7 @@ pub async fn run(
                     next_look = Instant::now() + milliseconds(pause);
                 }
             }
-            ask(&hosting, &published.image(), &*channel).await;
+            ask(&hosting, broker_epoch.load(Ordering::Relaxed), &*channel).await;
         }
     };
     tokio::select! {
@@ -58,10 +57,7 @@ pub async fn run(
 type Asked = BTreeMap<(Uuid, PartitionId), (Arc<Partition>, IsrProposal)>;
 
 /// Sends all pending ISR changes in one request. Changes that arrive meanwhile are part of the next one.
-async fn ask(hosting: &Hosting, image: &Image, channel: &dyn ControllerChannel) {
-    let Some(broker_epoch) = image.broker(hosting.node_id).map(|broker| broker.epoch) else {
-        return;
-    };
+async fn ask(hosting: &Hosting, broker_epoch: i64, channel: &dyn ControllerChannel) {
     let wanted = hosting
         .brokers
         .take_to_alter()

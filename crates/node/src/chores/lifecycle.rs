@@ -151,6 +151,7 @@ impl Lifecycle {
     }
 
     /// The same, for tasks that send requests for this broker. The value changes if the broker must register again.
+    /// They must not take it from the metadata, where it may belong to a process that has replaced this one.
     pub fn shared_epoch(&self) -> Arc<AtomicI64> {
         self.broker_epoch.clone()
     }

@@ -11,12 +11,13 @@ use crate::replication::placements::Placed;
 use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_decisions::metadata::{Image, MetadataVersion, directory};
+use ottla_decisions::metadata::directory;
 use ottla_schema::assign_replicas_to_dirs_request::{
     AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -37,6 +38,7 @@ const LAST_WORD: Duration = Duration::from_secs(1);
 pub async fn run(
     hosting: Arc<Hosting>,
     published: Arc<Published>,
+    broker_epoch: Arc<AtomicI64>,
     channel: Arc<dyn ControllerChannel>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -54,24 +56,23 @@ pub async fn run(
         // The partitions may have their roles from an image that is not published yet.
         published.wait_for(published.newest().offset).await;
         hosting.follow_losses(&published.image());
-        tell_all(&hosting, &published, &*channel, &mut stop).await;
+        tell_all(&hosting, &broker_epoch, &*channel, &mut stop).await;
     }
     // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
     // would be created again in another one.
-    tell_all(&hosting, &published, &*channel, &mut stop).await;
+    tell_all(&hosting, &broker_epoch, &*channel, &mut stop).await;
 }
 
 /// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's
-/// controller elects leaders when it unfences a broker, by the log dirs that it knows at that moment. The image must
-/// include this broker's registration.
-pub async fn tell_before_leading(hosting: &Hosting, published: &Published, channel: &dyn ControllerChannel) {
+/// controller elects leaders when it unfences a broker, by the log dirs that it knows at that moment.
+pub async fn tell_before_leading(hosting: &Hosting, broker_epoch: &AtomicI64, channel: &dyn ControllerChannel) {
     let placed = hosting.brokers.placements.untold();
-    if placed.is_empty() || !is_wanted(&published.image()) {
+    if placed.is_empty() || !hosting.brokers.can_report_log_dirs() {
         return;
     }
     let tell_each = async |placed: &[Placed]| {
         for some in placed.chunks(PLACED_AT_ONCE) {
-            tell(hosting, published, channel, some).await;
+            tell(hosting, broker_epoch, channel, some).await;
             hosting.brokers.placements.told(some);
         }
     };
@@ -84,21 +85,14 @@ pub async fn tell_before_leading(hosting: &Hosting, published: &Published, chann
     let _ = timeout(LONGEST_DELAY, tell_each(&found)).await;
 }
 
-/// Whether the cluster's metadata version supports log dirs of replicas (KIP-858).
-fn is_wanted(image: &Image) -> bool {
-    image
-        .metadata_version()
-        .is_some_and(MetadataVersion::directory_assignment)
-}
-
 /// Reports all log dirs that the controller does not know yet. If the broker is stopping, the time is limited.
 async fn tell_all(
     hosting: &Hosting,
-    published: &Published,
+    broker_epoch: &AtomicI64,
     channel: &dyn ControllerChannel,
     stop: &mut watch::Receiver<bool>,
 ) {
-    if !is_wanted(&published.image()) {
+    if !hosting.brokers.can_report_log_dirs() {
         return;
     }
     let placed = hosting.brokers.placements.untold();
@@ -109,19 +103,17 @@ async fn tell_all(
             sleep(LAST_WORD).await;
         };
         tokio::select! {
-            () = tell(hosting, published, channel, some) => hosting.brokers.placements.told(some),
+            () = tell(hosting, broker_epoch, channel, some) => hosting.brokers.placements.told(some),
             () = stopped => return,
         }
     }
 }
 
 /// Retries until a controller has accepted the report. Otherwise the replicas would have no log dir in the metadata.
-async fn tell(hosting: &Hosting, published: &Published, channel: &dyn ControllerChannel, placed: &[Placed]) {
+async fn tell(hosting: &Hosting, broker_epoch: &AtomicI64, channel: &dyn ControllerChannel, placed: &[Placed]) {
     let mut pause = FIRST_PAUSE;
     loop {
-        let Some(request) = request(hosting, &published.image(), placed) else {
-            return;
-        };
+        let request = request(hosting, broker_epoch.load(Ordering::Relaxed), placed);
         match channel.assign_replicas(request).await {
             Ok(response) if response.error_code == 0 => return,
             Ok(response) => {
@@ -135,9 +127,8 @@ async fn tell(hosting: &Hosting, published: &Published, channel: &dyn Controller
     }
 }
 
-/// The request, grouped by log dir and topic; `None` if the metadata has no registration of this broker.
-fn request(hosting: &Hosting, image: &Image, placed: &[Placed]) -> Option<AssignReplicasToDirsRequest> {
-    let broker_epoch = image.broker(hosting.node_id)?.epoch;
+/// The request, grouped by log dir and topic.
+fn request(hosting: &Hosting, broker_epoch: i64, placed: &[Placed]) -> AssignReplicasToDirsRequest {
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for replica in placed {
         let topics = directories.entry(replica.directory).or_default();
@@ -155,9 +146,9 @@ fn request(hosting: &Hosting, image: &Image, placed: &[Placed]) -> Option<Assign
     let directories = directories
         .into_iter()
         .map(|(id, of)| DirectoryData { id, topics: topics(of) });
-    Some(AssignReplicasToDirsRequest {
+    AssignReplicasToDirsRequest {
         broker_id: hosting.node_id,
         broker_epoch,
         directories: directories.collect(),
-    })
+    }
 }

@@ -25,7 +25,7 @@ pub struct Brokers {
     /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
     /// lagging.
     longest_lag_ms: AtomicI64,
-    can_step_aside: AtomicBool,
+    can_report_log_dirs: AtomicBool,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
@@ -47,7 +47,7 @@ impl Brokers {
             clock,
             active: RwLock::default(),
             longest_lag_ms: AtomicI64::new(i64::MAX),
-            can_step_aside: AtomicBool::new(true),
+            can_report_log_dirs: AtomicBool::new(true),
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
@@ -77,15 +77,15 @@ impl Brokers {
         self.longest_lag_ms.store(milliseconds, Ordering::Relaxed);
     }
 
-    /// Whether a leader can make way for another replica. It does that by reporting its log dir as lost, which old metadata
-    /// versions do not support.
-    pub(crate) fn can_step_aside(&self) -> bool {
-        self.can_step_aside.load(Ordering::Relaxed)
+    /// Whether the metadata version knows the log dirs of replicas (KIP-858). Without that a leader cannot step aside, because
+    /// it does so by reporting its log dir as lost.
+    pub(crate) fn can_report_log_dirs(&self) -> bool {
+        self.can_report_log_dirs.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_metadata_version(&self, version: Option<MetadataVersion>) {
         let has_log_dirs = version.is_none_or(MetadataVersion::directory_assignment);
-        self.can_step_aside.store(has_log_dirs, Ordering::Relaxed);
+        self.can_report_log_dirs.store(has_log_dirs, Ordering::Relaxed);
     }
 
     /// Whether a fetch may check this many bytes for damage now.

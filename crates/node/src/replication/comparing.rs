@@ -167,6 +167,22 @@ impl Comparison {
 }
 
 impl Partition {
+    /// Call this when this replica is elected as the only one in sync. It may be in the middle of a copy.
+    pub(super) fn take_back_spares(&self, leader_epoch: LeaderEpoch) {
+        let log = {
+            let mut held = self.held.write();
+            if held.role.leads || held.role.leader_epoch >= leader_epoch || !held.log.has_spares() {
+                return;
+            }
+            // This takes long, so the lock is released. Late responses of the former leader must not change the log meanwhile.
+            held.role.leader_epoch = -1;
+            held.log.clone()
+        };
+        if let Err(error) = log.take_back_spares(leader_epoch, self.brokers.date()) {
+            error!("{}-{} cannot use its old segments: {error}", self.topic, self.index);
+        }
+    }
+
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
     pub(super) fn update_comparison(&self, held: &mut Held, known: &metadata::Partition, lacks: bool) {
@@ -182,11 +198,6 @@ impl Partition {
         }
         if held.role.leads || held.role.leader_epoch >= known.leader_epoch {
             return;
-        }
-        if known.isr.len() == 1
-            && let Err(error) = held.log.take_back_spares(known.leader_epoch, self.brokers.date())
-        {
-            error!("{}-{} cannot use its old segments: {error}", self.topic, self.index);
         }
         if lacks {
             held.log.doubt_end();
@@ -357,7 +368,7 @@ impl Partition {
 
     /// Serving would make the other replicas drop what is missing here, so the partition stays unavailable instead.
     fn ask_for_restart_if_stuck(&self) {
-        if !self.brokers.can_step_aside() {
+        if !self.brokers.can_report_log_dirs() {
             error!(
                 "{}-{} is unavailable until this broker is restarted: below metadata.version 3.7-IV2 it cannot let another replica lead",
                 self.topic, self.index

@@ -43,7 +43,7 @@ impl Partition {
     /// Call this if the log of a leader is damaged at an offset. If another replica is in sync, that one will take over,
     /// and this one will copy the records again. Returns `false` if there is none.
     pub(crate) fn step_aside(&self, damaged: Offset) -> io::Result<bool> {
-        if !self.has_followers_in_sync() || !self.brokers.can_step_aside() {
+        if !self.has_followers_in_sync() || !self.brokers.can_report_log_dirs() {
             return Ok(false);
         }
         if self.log().doubt_around(damaged)? {

@@ -152,10 +152,12 @@ impl Hosting {
         }
         report.doubtful.extend(self.gone(image));
         // A partition with a single replica has nowhere to copy its records from.
-        let has_others = |known: &metadata::Partition| known.replicas.len() > 1;
-        report
-            .doubtful
-            .retain(|(topic_id, index)| image.partition(*topic_id, *index).is_none_or(|known| has_others(known)));
+        let is_alone = |(topic_id, index): &mut (Uuid, PartitionId)| {
+            image
+                .partition(*topic_id, *index)
+                .is_some_and(|known| known.replicas.len() == 1)
+        };
+        self.settle_losses(&Vec::from_iter(report.doubtful.extract_if(.., is_alone)));
         self.remember_losses(&report.doubtful);
         for warning in &report.warnings {
             warn!("{warning}");
@@ -653,16 +655,8 @@ impl Maker {
             Ok(log) => log,
             Err(rejection) => {
                 error!("{}-{} is offline: {}", name.0, name.1, rejection.message);
-                // Reported as lost, so that the controller does not elect this replica while others have all records.
-                // If the log dir on record is offline, the controller learns that separately.
-                let mut online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
-                let seems_online = plan.choice == Choice::FewestLogs
-                    || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
-                if (seems_online || self.dirs.is_broken(name.0, name.1)) && plan.choice != Choice::Dir(directory::LOST)
-                {
-                    self.brokers
-                        .placements
-                        .place((plan.topic_id, plan.index), directory::LOST);
+                if let Some(directory) = self.dir_without_log(plan) {
+                    self.brokers.placements.place((plan.topic_id, plan.index), directory);
                 }
                 return None;
             }
@@ -676,6 +670,21 @@ impl Maker {
             self.brokers.placements.place((plan.topic_id, plan.index), directory);
         }
         Some(Arc::new(partition))
+    }
+
+    /// The log dir to report for a replica whose log is not available, so that the controller does not elect it.
+    fn dir_without_log(&self, plan: &Plan) -> Option<Uuid> {
+        if plan.choice == Choice::Dir(directory::LOST) {
+            return None;
+        }
+        // The controller learns separately that a log dir is offline.
+        let mut online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
+        let seems_online =
+            plan.choice == Choice::FewestLogs || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
+        let is_lost = seems_online || self.dirs.is_broken(&plan.topic, plan.index);
+        // The disks of all replicas may be full at once. If all were reported as lost, they would wait for each other for good.
+        let failed = self.dirs.failed_dir_of(&plan.topic, plan.index);
+        failed.or(is_lost.then_some(directory::LOST))
     }
 }
 

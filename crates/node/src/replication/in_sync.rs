@@ -4,28 +4,25 @@
 //! watermark, and wakes the requests that wait.
 
 use crate::replication::leader::{FollowerFetch, IsrProposal, Leader, Terms};
-use crate::replication::partition::{Appended, Held, Partition};
+use crate::replication::partition::{Held, Partition};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use ottla_disk::log::{Log, LogSettings};
+use ottla_disk::log::LogSettings;
 
-/// The end of an append that is not committed yet. It includes the leader epoch of the last record, because offsets are
-/// reused after a truncation.
+/// The end of an append that is not committed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uncommitted {
     end: Offset,
-    epoch: Option<LeaderEpoch>,
+    /// `Held::leads_since` at the time of the append.
+    leads_since: LeaderEpoch,
 }
 
-impl Uncommitted {
-    /// For a batch that was just appended to `log`. The partition's lock must still be held, so that the epoch is its
-    /// own.
-    pub(super) fn new(log: &Log, appended: &Appended) -> Uncommitted {
-        Uncommitted {
-            end: appended.last_offset + 1,
-            epoch: log.epoch_at(appended.last_offset),
-        }
+impl Held {
+    /// What a writer has to wait for if its records end at `end`; `None` if the partition has no other replicas.
+    pub(super) fn uncommitted(&self, end: Offset) -> Option<Uncommitted> {
+        let leads_since = self.leads_since;
+        self.leader.is_some().then_some(Uncommitted { end, leads_since })
     }
 }
 
@@ -253,31 +250,18 @@ impl Partition {
     pub(crate) fn uncommitted_end(&self) -> Option<Uncommitted> {
         let held = self.held();
         let end = held.log.end_offset();
-        let missing = held.leader.is_some() && held.log.high_watermark() < end;
-        missing.then(|| Uncommitted {
-            end,
-            epoch: held.log.epoch_at(end - 1),
-        })
+        held.uncommitted(end).filter(|_| held.log.high_watermark() < end)
     }
 
     /// Whether the records are committed. Returns an error if they can no longer be.
     pub fn is_committed(&self, uncommitted: Uncommitted) -> Result<bool, ErrorCode> {
         let held = self.held();
-        if !held.role.leads {
+        // If another broker has led meanwhile, other records may have taken these offsets.
+        if !held.role.leads || held.leads_since != uncommitted.leads_since {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         if held.log.high_watermark() < uncommitted.end {
-            // This broker may have lost and regained the leadership meanwhile, and truncated these records.
-            let is_cut = held.log.end_offset() < uncommitted.end;
-            return if is_cut {
-                Err(ErrorCode::NotLeaderOrFollower)
-            } else {
-                Ok(false)
-            };
-        }
-        // While another broker led, other records may have taken these offsets.
-        if held.log.epoch_at(uncommitted.end - 1) != uncommitted.epoch && held.log.log_start() < uncommitted.end {
-            return Err(ErrorCode::NotLeaderOrFollower);
+            return Ok(false);
         }
         let terms = self.terms(&held.log.settings());
         let enough = |leader: &Mutex<Leader>| leader.lock().still_enough_in_sync(terms);

@@ -54,6 +54,8 @@ pub struct Partition {
 pub(super) struct Held {
     pub log: Arc<Log>,
     pub role: Role,
+    /// While this broker leads: the leader epoch since which it has done so without interruption.
+    pub leads_since: LeaderEpoch,
     /// Whether the controller may elect this replica.
     pub may_be_elected: bool,
     /// Whether the controller would elect this replica, or has elected the leader, only because none is known to be complete.
@@ -146,6 +148,7 @@ impl Partition {
         let held = Held {
             log,
             role,
+            leads_since: -1,
             may_be_elected: false,
             is_last_resort: false,
             is_in_isr: false,
@@ -199,7 +202,10 @@ impl Partition {
     /// clients may have to ask another broker.
     pub fn follow_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
-        let lacks = is_elected && self.brokers.placements.lacks(&(self.topic_id, self.index));
+        let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
+        if is_elected && known.isr.len() == 1 {
+            self.take_back_spares(known.leader_epoch);
+        }
         let mut held = self.held.write();
         self.update_comparison(&mut held, known, lacks);
         let role = Role {
@@ -209,6 +215,9 @@ impl Partition {
         let (is_new, now) = (role != held.role, self.brokers.now());
         if role.leads && is_new {
             self.begin_epoch(&held.log, role.leader_epoch);
+        }
+        if !held.role.leads {
+            held.leads_since = role.leader_epoch;
         }
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
@@ -220,8 +229,9 @@ impl Partition {
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             self.as_follower.gaps_refused.store(0, Ordering::Relaxed);
         }
-        // A follower that is about to take over from a leader of last resort may not have copied anything yet.
-        if held.is_in_isr && !was_in_isr && !self.is_ahead_in(known.leader_epoch) {
+        // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
+        // replica that is alone in the ISR after a restart.
+        if held.is_in_isr && !was_in_isr && known.isr.len() > 1 && !self.is_ahead_in(known.leader_epoch) {
             held.log.drop_spares();
         }
         // Only other replicas could remove their records because of a wrong log dir.
@@ -397,7 +407,7 @@ impl Partition {
     fn appended(&self, held: RwLockReadGuard<'_, Held>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
         let committed = !appended.flush_due && self.commit(&held, appended.last_offset + 1);
-        let uncommitted = held.leader.is_some().then(|| Uncommitted::new(&held.log, appended));
+        let uncommitted = held.uncommitted(appended.last_offset + 1);
         drop(held);
         if committed {
             self.waiters.wake();

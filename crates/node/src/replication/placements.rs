@@ -90,6 +90,15 @@ impl Placements {
         self.state.lock().lacking.contains_key(replica)
     }
 
+    /// Like `lacks`, for metadata that was not passed to `follow` yet. One change may both take the replica into the ISR and elect it.
+    pub fn still_lacks(&self, topic_id: Uuid, known: &Partition) -> bool {
+        // A replica that is alone in the ISR may have been elected without joining it.
+        let has_joined = known.isr.len() > 1 && known.isr.contains(&self.node_id);
+        let state = self.state.lock();
+        let loss = state.lacking.get(&(topic_id, known.index));
+        loss.is_some_and(|loss| !(loss.is_out && has_joined))
+    }
+
     /// Notes that the log of a replica was created in this log dir, or moved to it.
     pub fn place(&self, replica: Replica, directory: Uuid) {
         let mut state = self.state.lock();

@@ -1,7 +1,7 @@
 //! A log that is copied again falls back on its old segments where the leader's log is damaged.
 
 use crate::log::tests::compacting::{compacted, record, spec};
-use crate::log::tests::world::{Known, NOW, World, batch_of};
+use crate::log::tests::world::{Known, NOW, World, batch_of, marker, transactional};
 use crate::log::{How, Undelivered};
 use crate::storage::limits::disk_space;
 use bytes::Bytes;
@@ -14,6 +14,11 @@ const PER_SEGMENT: Offset = 5;
 
 /// A log that was cut at offset 1 and restarted, and the batches that it had. The one at offset 7 is damaged.
 fn cut_log() -> (World, Vec<Bytes>) {
+    cut_log_with_flipped_byte(100)
+}
+
+/// `at` is the position in the damaged batch.
+fn cut_log_with_flipped_byte(at: usize) -> (World, Vec<Bytes>) {
     let batch = batch_of(BatchSpec::default(), &[NOW], 700);
     let mut world = World::with(|settings| settings.segment_bytes = batch.len() as u32 * PER_SEGMENT as u32);
     for _ in 0..COUNT {
@@ -22,7 +27,7 @@ fn cut_log() -> (World, Vec<Bytes>) {
     let whole = world.all_batches();
     let segment = world.path("00000000000000000005.log");
     let mut bytes = std::fs::read(&segment).unwrap();
-    bytes[2 * batch.len() + 100] ^= 1;
+    bytes[2 * batch.len() + at] ^= 8;
     std::fs::write(segment, bytes).unwrap();
     world.log.doubt(1).unwrap();
     world.log.copy_again(NOW).unwrap();
@@ -71,11 +76,49 @@ fn spares_are_deleted_as_the_copy_passes_them() {
 
 #[test]
 fn a_replica_that_must_lead_before_its_copy_is_done_takes_its_records_back() {
-    let (world, mut whole) = cut_log();
-    world.log.take_back_spares(1, NOW).unwrap();
-    whole.remove(7);
-    assert_eq!(world.all_batches(), whole);
-    assert_eq!(world.log.doubtful_from(), Some(1));
+    // The damage lies in the records, in the base offset or in the leader epoch.
+    for (at, was_interrupted) in [(100, false), (100, true), (5, false), (7, false), (15, false)] {
+        let (world, mut whole) = cut_log_with_flipped_byte(at);
+        if was_interrupted {
+            world.log.doubt_end();
+            world.log.append_as_follower(&whole[1], 0, NOW).unwrap();
+        }
+        world.log.take_back_spares(1, NOW).unwrap();
+        whole.remove(7);
+        assert_eq!(world.all_batches(), whole, "{at}");
+        assert_eq!(world.log.doubtful_from(), Some(1));
+    }
+}
+
+#[test]
+fn a_transaction_stays_aborted_if_its_marker_is_damaged_in_the_spare() {
+    for count in [2, 4] {
+        let world = World::new();
+        let batches = [
+            transactional(7, 0, 0),
+            marker(7, 0, false),
+            transactional(7, 0, 1),
+            marker(7, 0, true),
+        ];
+        for (offset, batch) in (0_i64..).zip(&batches[..count]) {
+            let placed = [&offset.to_be_bytes(), &batch[8..12], &[0; 4], &batch[16..]].concat();
+            world.log.append_as_follower(&placed.into(), 0, NOW).unwrap();
+        }
+        let segment = world.path("00000000000000000000.log");
+        let mut bytes = std::fs::read(&segment).unwrap();
+        bytes[batches[0].len()..][..batches[1].len()].fill(0);
+        std::fs::write(segment, bytes).unwrap();
+        world.log.truncate_fully_to_copy(0, NOW).unwrap();
+        world.log.take_back_spares(1, NOW).unwrap();
+        let end = world.log.end_offset();
+        let aborted = world
+            .log
+            .aborted_in(&world.log.read(0, 1_000, true, end).unwrap(), 0)
+            .unwrap();
+        let aborted = Vec::from_iter(aborted.iter().map(|txn| (txn.first_offset, txn.last_offset)));
+        assert_eq!((aborted, end), (vec![(0, 1)], count as Offset));
+        assert!(!world.names().iter().any(|name| name.ends_with(".spare")));
+    }
 }
 
 #[test]

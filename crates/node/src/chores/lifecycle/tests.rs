@@ -22,20 +22,38 @@ fn timing() -> Timing {
     }
 }
 
-/// A channel that registers brokers but loses all their heartbeats.
+/// A channel that registers brokers, but loses all their heartbeats or refuses them with `error`.
 struct Deaf {
     inner: LocalChannel,
+    error: Option<ErrorCode>,
+    registrations: watch::Sender<u32>,
     heartbeats: watch::Sender<u32>,
+}
+
+impl Deaf {
+    fn new(node: &Node, error: Option<ErrorCode>) -> Arc<Deaf> {
+        Arc::new(Deaf {
+            inner: LocalChannel::new(node.quorum.handle()),
+            error,
+            registrations: watch::Sender::new(0),
+            heartbeats: watch::Sender::new(0),
+        })
+    }
 }
 
 impl ControllerChannel for Deaf {
     fn register(&self, request: BrokerRegistrationRequest) -> ResponseFuture<'_, BrokerRegistrationResponse> {
+        self.registrations.send_modify(|count| *count += 1);
         self.inner.register(request)
     }
 
     fn heartbeat(&self, _: BrokerHeartbeatRequest) -> ResponseFuture<'_, BrokerHeartbeatResponse> {
         self.heartbeats.send_modify(|count| *count += 1);
-        Box::pin(async { Err(Unreachable) })
+        let refusal = self.error.map(|error| BrokerHeartbeatResponse {
+            error_code: error.code(),
+            ..Default::default()
+        });
+        Box::pin(async { refusal.ok_or(Unreachable) })
     }
 
     fn alter_partition(&self, request: AlterPartitionRequest) -> ResponseFuture<'_, AlterPartitionResponse> {
@@ -248,10 +266,7 @@ async fn a_broker_that_lacks_a_finalized_feature_does_not_retry_registration() {
 async fn heartbeats_stay_frequent_while_no_controller_answers() {
     let folder = Folder::formatted();
     let node = Node::start(&folder).await;
-    let channel = Arc::new(Deaf {
-        inner: LocalChannel::new(node.quorum.handle()),
-        heartbeats: watch::Sender::new(0),
-    });
+    let channel = Deaf::new(&node, None);
     let timing = Timing {
         heartbeat_interval: Duration::from_millis(100),
         ..timing()
@@ -266,5 +281,28 @@ async fn heartbeats_stay_frequent_while_no_controller_answers() {
     );
     assert!(many.await.is_ok());
     broker.fall_silent().await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_broker_that_was_replaced_does_not_take_its_id_back() {
+    let folder = Folder::formatted();
+    let node = Node::start(&folder).await;
+    let channel = Deaf::new(&node, Some(ErrorCode::StaleBrokerEpoch));
+    let timing = Timing {
+        heartbeat_interval: Duration::from_millis(20),
+        ..timing()
+    };
+    let mut heartbeats = channel.heartbeats.subscribe();
+    let old = Lifecycle::start(registration(1, -1), timing, channel.clone(), node.published.clone());
+    let old = old.await.unwrap();
+    heartbeats.wait_for(|count| *count > 0).await.unwrap();
+    let successor = node.register(2, -1).await;
+    assert!(successor.ready().await);
+    let before = *heartbeats.borrow();
+    heartbeats.wait_for(|count| *count > before + 3).await.unwrap();
+    assert_eq!(*channel.registrations.borrow(), 1);
+    assert!(old.broker_epoch() < successor.broker_epoch());
+    old.fall_silent().await;
     node.stop().await;
 }

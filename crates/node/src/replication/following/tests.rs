@@ -340,7 +340,7 @@ fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
 
 #[test]
 fn a_replica_that_was_in_sync_takes_nothing_back_from_its_spares() {
-    for (was_in_sync, end) in [(false, 10), (true, 5)] {
+    for (isr, end) in [(&[LEADER][..], 10), (&[OWN], 10), (&[LEADER, OWN], 5)] {
         let folder = Scratch::make().unwrap();
         let partition = doubtful(&folder);
         let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
@@ -350,12 +350,32 @@ fn a_replica_that_was_in_sync_takes_nothing_back_from_its_spares() {
         };
         partition.follow_metadata(&with(LEADER, 1, &[LEADER]));
         partition.copy_again(1, 0).unwrap();
-        if was_in_sync {
-            partition.follow_metadata(&with(LEADER, 1, &[LEADER, OWN]));
-        }
+        partition.follow_metadata(&with(-1, 1, isr));
         partition.follow_metadata(&with(OWN, 2, &[OWN]));
-        assert_eq!(partition.log().end_offset(), end, "{was_in_sync}");
+        assert_eq!(partition.log().end_offset(), end, "{isr:?}");
     }
+}
+
+#[test]
+fn records_that_were_replaced_under_another_leader_are_not_acknowledged() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let elect = |leader, leader_epoch| {
+        partition.follow_metadata(&metadata::Partition {
+            leader,
+            leader_epoch,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN, LEADER])
+        });
+    };
+    elect(OWN, 2);
+    let uncommitted = partition.uncommitted_end().unwrap();
+    elect(OWN, 3);
+    assert_eq!(partition.is_committed(uncommitted), Ok(false));
+    elect(LEADER, 4);
+    // The other leader has deleted its records at these offsets, so no leader epoch shows that they were different.
+    partition.start_over(4, 1, 0).unwrap();
+    elect(OWN, 5);
+    assert_eq!(partition.is_committed(uncommitted), Err(ErrorCode::NotLeaderOrFollower));
 }
 
 #[test]

@@ -142,6 +142,37 @@ async fn a_log_may_be_outdated_if_the_log_dir_on_record_is_gone() {
 }
 
 #[tokio::test]
+async fn a_replica_that_joins_the_isr_and_is_elected_in_one_step_serves() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE)], TWO);
+    after(&broker, directory::LOST, vec![OTHER]).await;
+    let (image, changes) = cluster_of(&[PartitionRecord {
+        leader: NODE,
+        leader_epoch: 1,
+        ..replicated(0, ONE, vec![OTHER, NODE])
+    }]);
+    let live = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
+    broker.hosting.apply(&image, &changes, &live, 0);
+    assert!(broker.hosting.replicas.get(TOPIC, 0).unwrap().held().role.leads);
+}
+
+#[tokio::test]
+async fn a_loss_is_forgotten_if_the_partition_has_moved_to_a_single_other_broker() {
+    let folder = Scratch::make().unwrap();
+    let dirs = open(&folder, &[("one", ONE)]);
+    dirs.remember_losses(&[(TOPIC, 0)]).unwrap();
+    let elsewhere = PartitionRecord {
+        replicas: vec![OTHER],
+        directories: vec![ONE],
+        ..replicated(0, ONE, vec![OTHER])
+    };
+    let broker = Broker::serve_with(dirs, elsewhere);
+    after(&broker, ONE, vec![OTHER, NODE]).await;
+    broker.stop();
+    assert_eq!(Broker::start(&folder, &[("one", ONE)], ONE).placed().await, []);
+}
+
+#[tokio::test]
 async fn a_log_loses_a_config_that_was_removed_while_its_broker_started() {
     let folder = Scratch::make().unwrap();
     let broker = Broker::start(&folder, &[("one", ONE)], ONE);
