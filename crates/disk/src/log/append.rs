@@ -199,7 +199,9 @@ impl Log {
     ) -> Result<Option<Offset>, Rejection> {
         let mut writer = self.writer();
         self.make_room_for(records.len() as u64, &mut writer);
-        self.append_copied(&mut writer, records, leader_epoch, now)
+        let last = self.append_copied(&mut writer, records, leader_epoch, now)?;
+        self.release_spares(&mut writer, now);
+        Ok(last)
     }
 
     /// Appends batches from the leader or from a spare segment.
@@ -239,13 +241,12 @@ impl Log {
             }
             last = Some(batch.header.last_offset());
         }
-        self.release_spares(writer, now);
         Ok(last)
     }
 
     /// Whether the leader's first batch begins below the log start offset. That happens because DeleteRecords can cut
     /// inside a batch. The log is empty then, so it can begin anew at the batch's base offset without losing records.
-    fn begins_inside(&self, header: &BatchHeader) -> bool {
+    pub(super) fn begins_inside(&self, header: &BatchHeader) -> bool {
         let end = self.end_offset();
         self.log_start() == end && header.last_offset() >= end
     }

@@ -2,12 +2,15 @@
 //!
 //! The leader's log may be damaged, too, in another place. Then a spare segment may have the only good copy of some records.
 //! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end, and all of them are when
-//! the disk is nearly full. A copy of its transaction index lies beside each spare.
+//! the copy would nearly fill the disk. A copy of its transaction index lies beside each spare.
+//!
+//! Each broker compacts on its own, so the first part of one replica does not fit the rest of another: a transaction may lack its
+//! marker, and a value its tombstone. So the spares of a compacted log are kept together, and taken back together.
 
 use crate::log::replica::{Log, Writer, segment_of};
-use crate::storage::folder::{SPARE, TXN_INDEX, file_name};
+use crate::storage::folder::{DELETED, SPARE, TXN_INDEX, file_name};
 use crate::storage::limits::disk_space;
-use crate::storage::replace::remove_if_there;
+use crate::storage::replace::{remove_if_there, with_suffix};
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::{self, AbortedTxn};
@@ -41,6 +44,16 @@ pub(crate) struct Spares {
     /// The log end offset at which they were last searched. A search may read a whole file, so it is not repeated.
     searched_at: Option<Offset>,
     stopped_at: Option<Bookmark>,
+}
+
+impl Spares {
+    fn forget_search(&mut self) {
+        (self.searched_at, self.stopped_at) = (None, None);
+    }
+
+    fn reach_beyond(&self, offset: Offset) -> bool {
+        self.files.iter().any(|offsets| offsets.end > offset)
+    }
 }
 
 /// The place in a spare after the last batch that was taken from it.
@@ -125,18 +138,26 @@ pub(super) fn parse(base: Offset, suffix: &str) -> Option<Range<Offset>> {
 impl Log {
     /// Like `truncate_to`, for records that will be fetched again. They are kept as spares.
     pub fn truncate_to_copy(&self, from: Offset, now: Timestamp) -> Result<(), Rejection> {
-        self.keep_spares(from);
+        self.keep_spares(from, now);
         self.truncate_to(from, now)
     }
 
     /// Like `truncate_fully_and_start_at`, for a log that will be fetched again. Its records are kept as spares.
     pub fn truncate_fully_to_copy(&self, start: Offset, now: Timestamp) -> Result<(), Rejection> {
-        self.keep_spares(start);
+        self.keep_spares(start, now);
         self.truncate_fully_and_start_at(start, now)
     }
 
     /// If a spare cannot be made, the log is copied without it.
-    fn keep_spares(&self, from: Offset) {
+    fn keep_spares(&self, from: Offset, now: Timestamp) {
+        // A spare that is about to be deleted may have the name of a new one.
+        let _ = self.delete_expired_files(now);
+        self.writer().spares.forget_search();
+        if !self.has_spares() {
+            self.drop_spares();
+        } else if self.settings().batches.compacted {
+            return;
+        }
         let (segments, log_end) = (self.segments(), self.end_offset());
         for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, from)) {
             let end = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
@@ -147,8 +168,6 @@ impl Log {
                 warn!("{} cannot be kept as a spare: {error}", segment.log_path().display());
             }
         }
-        let spares = &mut self.writer().spares;
-        (spares.searched_at, spares.stopped_at) = (None, None);
     }
 
     fn keep_spare(&self, segment: &Segment, wanted: Range<Offset>) -> io::Result<()> {
@@ -167,8 +186,7 @@ impl Log {
             return Err(io::ErrorKind::StorageFull.into());
         } else {
             // The truncation shortens this file, so a link would lose the records, too.
-            copy_part(&segment.log_path(), position..segment.size(), &path)
-                .inspect_err(|_| drop(remove_if_there(&path)))?;
+            copy_part(&segment.log_path(), position..segment.size(), &path)?;
         }
         self.writer().spares.files.push(offsets);
         if segment.txn_index.file.count() > 0 {
@@ -215,30 +233,55 @@ impl Log {
 
     /// Whether spares have records beyond the end of the log.
     pub fn has_spares(&self) -> bool {
-        let end = self.end_offset();
-        self.writer().spares.files.iter().any(|offsets| offsets.end > end)
+        self.writer().spares.reach_beyond(self.end_offset())
     }
 
     /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
     /// doubtful again from there on. After a crash, this continues where it has stopped.
-    pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {
+    pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> Result<(), Rejection> {
         let mut files = self.writer().spares.files.clone();
-        let end = self.end_offset();
-        files.retain(|offsets| offsets.end > end);
-        warn!(
-            "{}: the copy was not finished, so its old segments are used from offset {end} on",
-            self.name
-        );
         files.sort_by_key(|offsets| offsets.start);
         may_take_long(|| {
+            // A complete copy leaves spares whose last records were never committed.
+            if !files.iter().any(|file| self.is_continued_by(file, leader_epoch)) {
+                return Ok(());
+            }
+            if self.settings().batches.compacted {
+                let back = |to: Offset, file: &Range<Offset>| if file.end < to { to } else { to.min(file.start) };
+                let start = files.iter().rfold(self.end_offset(), back);
+                self.truncate_to(start.max(self.log_start()), now)?;
+            }
+            let end = self.end_offset();
+            warn!(
+                "{}: the copy was not finished, so its old segments are used from offset {end} on",
+                self.name
+            );
             self.doubt_end();
-            for file in files {
-                self.append_from(&file, 0, Wanted::All, leader_epoch, now);
+            for file in files.iter().filter(|offsets| offsets.end > end) {
+                self.append_from(file, 0, Wanted::All, leader_epoch, now);
                 // The disk may not have room for all of them twice.
-                self.delete_expired_files(now)?;
+                self.release_passed_spares(&mut self.writer(), now);
+                self.guarded(self.delete_expired_files(now))?;
             }
             Ok(())
         })
+    }
+
+    /// Whether this spare has a batch that can be appended. If it cannot be read, it may have one.
+    fn is_continued_by(&self, offsets: &Range<Offset>, epoch: LeaderEpoch) -> bool {
+        let ([path, _], end) = (self.spare_paths(offsets), self.end_offset());
+        let search = || -> io::Result<bool> {
+            let file = File::open(path)?;
+            let mut scan = Scan::new(&file, 0, file.metadata()?.len(), offsets.start, WINDOW);
+            Ok(next_intact(&mut scan, end, |header| self.fits(header, offsets, epoch))?.is_some())
+        };
+        offsets.end > end && search().unwrap_or(true)
+    }
+
+    /// Whether the leader epoch and the offsets of a batch in this spare are possible. `epoch` is the current one.
+    fn fits(&self, header: &BatchHeader, offsets: &Range<Offset>, epoch: LeaderEpoch) -> bool {
+        let epochs = self.latest_epoch().unwrap_or(-1)..=epoch;
+        epochs.contains(&header.leader_epoch) && header.next_offset() <= offsets.end
     }
 
     /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
@@ -254,12 +297,14 @@ impl Log {
                 Vec::new()
             };
             let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
-            let fits = |header: &BatchHeader| {
-                let epochs = self.latest_epoch().unwrap_or(-1)..=epoch;
-                epochs.contains(&header.leader_epoch) && header.next_offset() <= offsets.end
-            };
+            let fits = |header: &BatchHeader| self.fits(header, offsets, epoch);
             while let Some(next) = next_intact(&mut scan, wanted.start(self.end_offset()), fits)? {
-                if !wanted.includes(&next, self.end_offset()) {
+                let end = if self.begins_inside(&next.header) {
+                    next.header.base_offset.min(self.end_offset())
+                } else {
+                    self.end_offset()
+                };
+                if !wanted.includes(&next, end) {
                     return Ok(());
                 }
                 if next.follows_damage {
@@ -288,7 +333,7 @@ impl Log {
         let is_lost = |txn: &&AbortedTxn| (self.end_offset()..until).contains(&txn.last_offset);
         for txn in aborted.iter().filter(is_lost) {
             let producer = self.producer(txn.producer_id);
-            let Some(producer) = producer.filter(|producer| producer.txn_first_offset.is_some()) else {
+            let Some(producer) = producer.filter(|producer| producer.txn_first_offset == Some(txn.first_offset)) else {
                 continue;
             };
             let spec = BatchSpec {
@@ -349,6 +394,12 @@ impl Log {
 
     /// Has the spares deleted whose records are all in the log again.
     pub(super) fn release_spares(&self, writer: &mut Writer, now: Timestamp) {
+        if !(writer.spares.reach_beyond(self.end_offset()) && self.settings().batches.compacted) {
+            self.release_passed_spares(writer, now);
+        }
+    }
+
+    fn release_passed_spares(&self, writer: &mut Writer, now: Timestamp) {
         let is_copied = |offsets: &mut Range<Offset>| offsets.end <= self.end_offset();
         for offsets in writer.spares.files.extract_if(.., is_copied) {
             writer
@@ -416,10 +467,13 @@ fn next_intact(
     }
 }
 
+/// The copy gets its name only when it is complete. A start removes an incomplete one.
 fn copy_part(from: &Path, bytes: Range<u64>, to: &Path) -> io::Result<()> {
     crash_point::before_opening()?;
     let mut source = File::open(from)?;
     source.seek(SeekFrom::Start(bytes.start))?;
     let mut part = source.take(bytes.end.saturating_sub(bytes.start));
-    io::copy(&mut part, &mut File::create(to)?).map(drop)
+    let incomplete = with_suffix(to, DELETED);
+    let copied = io::copy(&mut part, &mut File::create(&incomplete)?).and_then(|_| fs::rename(&incomplete, to));
+    copied.inspect_err(|_| drop(remove_if_there(&incomplete)))
 }

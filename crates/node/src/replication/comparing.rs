@@ -178,8 +178,11 @@ impl Partition {
             held.role.leader_epoch = -1;
             held.log.clone()
         };
-        if let Err(error) = log.take_back_spares(leader_epoch, self.brokers.date()) {
-            error!("{}-{} cannot use its old segments: {error}", self.topic, self.index);
+        if let Err(rejection) = log.take_back_spares(leader_epoch, self.brokers.date()) {
+            error!(
+                "{}-{} cannot use its old segments: {}",
+                self.topic, self.index, rejection.message
+            );
         }
     }
 

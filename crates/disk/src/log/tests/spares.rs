@@ -122,6 +122,61 @@ fn a_transaction_stays_aborted_if_its_marker_is_damaged_in_the_spare() {
 }
 
 #[test]
+fn a_compacted_log_is_not_made_of_a_partial_copy_and_of_spares() {
+    let (own, leader) = (compacted(), compacted());
+    for world in [&own, &leader] {
+        world.put("key", Some("replaced"));
+        world.put("other", Some("value"));
+        world.log.roll(NOW).unwrap();
+        world.put("key", Some("value"));
+    }
+    own.roll_and_clean();
+    let records = own.records();
+    // The copy begins anew once, as after a change of the leader.
+    for _ in 0..2 {
+        own.log.truncate_fully_to_copy(0, NOW).unwrap();
+        for batch in &leader.all_batches()[..2] {
+            own.log.append_as_follower(batch, 0, NOW).unwrap();
+        }
+        own.log.delete_expired_files(NOW).unwrap();
+    }
+    own.log.take_back_spares(1, NOW).unwrap();
+    assert_eq!(own.records(), records);
+}
+
+#[test]
+fn a_complete_copy_takes_nothing_from_spares_whose_last_records_were_never_committed() {
+    let world = compacted();
+    for _ in 0..4 {
+        world.put("old", Some("value"));
+    }
+    let first = world.all_batches().remove(0);
+    world.log.truncate_fully_to_copy(0, NOW).unwrap();
+    world.log.append_as_follower(&first, 0, NOW).unwrap();
+    let newer = BatchSpec {
+        base_offset: 1,
+        leader_epoch: 1,
+        ..BatchSpec::default()
+    };
+    world
+        .log
+        .append_as_follower(&record(newer, "new", Some("value")), 1, NOW)
+        .unwrap();
+    let copied = world.all_batches();
+    world.log.take_back_spares(2, NOW).unwrap();
+    assert_eq!((world.all_batches(), world.log.doubtful_from()), (copied, None));
+}
+
+#[test]
+fn a_spare_provides_the_batch_in_which_the_log_starts() {
+    let world = World::new();
+    world.append(&batch_of(BatchSpec::default(), &[NOW; 3], 10)).unwrap();
+    world.log.truncate_fully_to_copy(1, NOW).unwrap();
+    assert!(world.log.append_spare(Undelivered::Unknown, 0, NOW));
+    assert_eq!((world.log.log_start(), world.log.end_offset()), (1, 3));
+}
+
+#[test]
 fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_removed() {
     for (undelivered, expected) in [
         (Undelivered::Batch(1), vec![1]),
