@@ -198,6 +198,11 @@ impl Dir {
         }
     }
 
+    /// The entry of a log in a checkpoint file.
+    pub(crate) fn in_checkpoint(&self, name: &str, log: &TopicPartition) -> Option<Offset> {
+        self.checkpoints.lock().get(name)?.get(log).copied()
+    }
+
     /// Logs that had records when the checkpoints were last written.
     pub(crate) fn known_logs(&self) -> HashSet<TopicPartition> {
         let checkpoints = self.checkpoints.lock();

@@ -19,7 +19,8 @@ impl Log {
     }
 
     /// Like `roll`, with the base offset of the new segment. It can be above the log end offset on a follower whose
-    /// leader has compacted the records in between. An empty active segment is then removed.
+    /// leader has compacted the records in between. An empty active segment is then removed, unless it is the first,
+    /// whose name is the log start offset.
     pub(crate) fn roll_at(&self, writer: &mut Writer, base: Offset, now: Timestamp) -> io::Result<()> {
         let segments = self.segments();
         let Some(active) = segments
@@ -35,16 +36,12 @@ impl Log {
         }
         self.snapshot_producers(writer, base)?;
         let segment = Segment::create(&self.folder, base, &self.settings().layout(), &self.place.pool)?;
-        let keep = if active.size() == 0 {
-            segments.len() - 1
-        } else {
-            segments.len()
-        };
-        let mut list: Vec<_> = segments.iter().take(keep).cloned().collect();
-        list.push(Arc::new(segment));
-        if active.size() == 0 {
+        let mut list = segments.to_vec();
+        if active.size() == 0 && list.len() > 1 {
+            list.pop();
             active.remove()?;
         }
+        list.push(Arc::new(segment));
         self.set_segments(list);
         writer.active_since = now;
         writer.folder_changed = true;

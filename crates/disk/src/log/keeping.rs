@@ -104,7 +104,7 @@ impl LogDirs {
     /// Writes the checkpoint of log start offsets immediately, so that deleted records do not reappear after a crash.
     /// If a dir cannot be written to, the next round of housekeeping takes it offline.
     pub fn keep_log_starts(&self) -> io::Result<()> {
-        self.write_offsets(KEPT[2].1, |dir, offsets| dir.write_checkpoint(KEPT[2].0, offsets))
+        self.write_offsets(KEPT[2].1, |dir, offsets| self.write_checkpoint(dir, KEPT[2].0, offsets))
             .into_iter()
             .try_for_each(|(_, written)| written)
     }
@@ -190,7 +190,16 @@ impl LogDirs {
     }
 
     fn checkpoint(&self, (name, offset): &(&'static str, OffsetOf)) -> Vec<FailedDir> {
-        self.each_dir(*offset, |dir, offsets| dir.write_checkpoint(name, offsets))
+        self.each_dir(*offset, |dir, offsets| self.write_checkpoint(dir, name, offsets))
+    }
+
+    /// Logs that could not be opened keep their entries, because the next start may be able to open them.
+    fn write_checkpoint(&self, dir: &Dir, name: &'static str, mut offsets: Offsets) -> io::Result<()> {
+        let broken = Vec::from_iter(self.table().broken.keys().cloned());
+        for log in broken {
+            offsets.extend(dir.in_checkpoint(name, &log).map(|offset| (log, offset)));
+        }
+        dir.write_checkpoint(name, offsets)
     }
 
     /// Removes a log from the checkpoints before another log gets its name.

@@ -16,7 +16,7 @@ use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, note_start, segment_of};
+use crate::log::replica::{Beginning, Log, LogLocation, keep_start, segment_of};
 use crate::log::segment_list::SegmentList;
 use crate::log::settings::LogSettings;
 use crate::log::{recover, segment_list};
@@ -414,10 +414,11 @@ impl Opening<'_> {
             end_offset = log_start;
             producers = Producers::default();
         }
-        if log_start > base && self.read_offset(folder::START)?.flatten() < Some(log_start) {
+        // An empty log has no leader epochs that tell its start.
+        let is_empty_on_purpose = log_start == end_offset && self.doubtful.is_none();
+        if (log_start > base || is_empty_on_purpose) && self.read_offset(folder::START)?.flatten() < Some(log_start) {
             // A power failure has lost the file, or Kafka has moved the start. `confirm_log_start` relies on it.
-            note_start(self.folder, log_start)?;
-            sync(&self.folder.named(folder::START))?;
+            keep_start(self.folder, log_start)?;
         }
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);

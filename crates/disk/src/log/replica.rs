@@ -218,11 +218,13 @@ impl Log {
         // topic id, and a later topic of the same name would take them for its own.
         let made = partition_metadata::write(&identity, place.topic_id)
             .and_then(|()| replace::sync(&identity))
+            .and_then(|()| keep_start(&folder, start))
             .and_then(|()| Segment::create(&folder, start, &settings.layout(), &place.pool));
         let segment = made.inspect_err(|_| {
             // An incomplete folder would block the next attempt. Listing it needs a file descriptor, and there may be
             // none left, so its files are removed by name.
             let _ = replace::remove_if_there(&folder.named(folder::METADATA));
+            let _ = replace::remove_if_there(&folder.named(folder::START));
             let _ = replace::remove_if_there(&folder.file(start, folder::LOG));
             let _ = std::fs::remove_dir(&place.folder);
         })?;
@@ -761,6 +763,15 @@ impl Log {
 /// Stores the log start offset in the folder, without flushing it.
 pub(crate) fn note_start(folder: &Folder, start: Offset) -> io::Result<()> {
     replace::replace(&folder.named(folder::START), start.to_string().as_bytes(), false)
+}
+
+/// Like `note_start`, with a flush. A log that begins at 0 needs no such file.
+pub(crate) fn keep_start(folder: &Folder, start: Offset) -> io::Result<()> {
+    if start == 0 {
+        return Ok(());
+    }
+    note_start(folder, start)?;
+    replace::sync(&folder.named(folder::START))
 }
 
 /// Wraps an error in the middle of a step that cannot be repeated. Running out of file descriptors then counts like a

@@ -1,7 +1,7 @@
 //! Compaction of real files: which records are kept, and what must not be disturbed by it.
 
 use crate::log::cleaner::Dirt;
-use crate::log::tests::world::{NOW, World, marker};
+use crate::log::tests::world::{Known, NOW, World, marker};
 use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
@@ -589,4 +589,26 @@ fn a_truncation_does_not_reopen_such_a_transaction_even_if_the_checkpoint_of_com
     world.log.set_cleaned_to(None);
     world.log.truncate_to(4, world.now).unwrap();
     assert_eq!(world.log.ongoing_transactions(), []);
+}
+
+#[test]
+fn a_copy_keeps_its_log_start_offset_if_its_first_batch_is_too_far_away_for_the_first_segment() {
+    const FAR: Offset = 3_000_000_000;
+    let mut world = compacted();
+    let far = BatchSpec {
+        base_offset: FAR,
+        ..BatchSpec::default()
+    };
+    world
+        .log
+        .append_as_follower(&record(far, "key", Some("value")), 0, NOW)
+        .unwrap();
+    world.log.flush(FAR + 1, NOW).unwrap();
+    let known = Known {
+        replicated: true,
+        ..world.known()
+    };
+    world.reopen(false, known);
+    assert_eq!((world.log.log_start(), world.log.doubtful_from()), (0, None));
+    assert_eq!(world.read_from(1).unwrap(), [FAR]);
 }

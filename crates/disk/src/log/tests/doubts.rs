@@ -1,8 +1,8 @@
 //! A replica claims only records that it has. Missing or damaged ones are copied again from another replica.
 
-use crate::log::How;
 use crate::log::tests::compacting::{compacted, record, spec};
-use crate::log::tests::world::{Known, NOW, World, batch_of, marker};
+use crate::log::tests::world::{Known, NOW, TOPIC_ID, World, batch_of, marker};
+use crate::log::{How, Log, LogLocation};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
@@ -616,15 +616,27 @@ fn a_truncation_that_meets_damage_makes_the_log_doubtful() {
 
 #[test]
 fn a_log_that_is_empty_on_purpose_keeps_its_start_after_power_failures() {
-    let mut world = World::new();
-    world.log.truncate_fully_and_start_at(200, NOW).unwrap();
-    let known = Known {
-        replicated: true,
-        ..world.known()
-    };
-    world.reopen(false, known);
-    world.log.lead(NOW);
-    assert_eq!((world.log.log_start(), world.log.end_offset()), (200, 200));
+    for way in ["truncated", "moved", "from Kafka"] {
+        let mut world = World::new();
+        if way == "moved" {
+            let place = LogLocation::alone(world.log.path().to_path_buf(), "t", 0, TOPIC_ID);
+            std::fs::remove_dir_all(&place.folder).unwrap();
+            world.log = Log::create_at(place, world.log.settings(), 200, NOW).unwrap();
+        } else {
+            world.log.truncate_fully_and_start_at(200, NOW).unwrap();
+        }
+        if way == "from Kafka" {
+            std::fs::remove_file(world.path(".ottla_start")).unwrap();
+            world.restart();
+        }
+        let known = Known {
+            replicated: true,
+            ..world.known()
+        };
+        world.reopen(false, known);
+        world.log.lead(NOW);
+        assert_eq!((world.log.log_start(), world.log.end_offset()), (200, 200), "{way}");
+    }
 }
 
 #[test]

@@ -633,6 +633,24 @@ fn checkpoints_of_a_deleted_log_do_not_apply_to_a_new_log_of_the_same_name() {
 }
 
 #[test]
+fn a_log_that_cannot_be_opened_keeps_its_entries_in_the_checkpoints() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 5);
+    broker.dirs.get("t", 0).unwrap().delete_records(2).unwrap();
+    assert!(broker.dirs.close_clean(1, 1, NOW).is_empty());
+    let obstacle = broker.path("one/t-0/00000000000000000009.log");
+    std::fs::create_dir(&obstacle).unwrap();
+    let (broker, report) = broker.restart(false);
+    assert_eq!(report.broken.len(), 1, "{report:?}");
+    broker.dirs.keep_log_starts().unwrap();
+    std::fs::remove_dir(obstacle).unwrap();
+    std::fs::remove_file(broker.path("one/t-0/leader-epoch-checkpoint")).unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 2);
+}
+
+#[test]
 fn a_log_that_cannot_be_opened_can_be_deleted_and_created_again() {
     let broker = Broker::start();
     broker.create(0);
