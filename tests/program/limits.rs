@@ -331,3 +331,19 @@ fn large_fetches_that_wait_leave_time_for_other_large_requests() {
     });
     broker.kill();
 }
+
+#[test]
+fn a_fetch_does_not_wait_for_its_minimum_size_in_a_closed_segment() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[("segment.bytes", "1048576")]).unwrap(), 0);
+    for _ in 0..2 {
+        assert_eq!(produce(&mut client, "t", record(b"", 600_000)), 0);
+    }
+    let mut request = fetch_request("t", 0, 0);
+    (request.max_wait_ms, request.min_bytes) = (i32::MAX, 1_000_000);
+    let answer: FetchResponse = client.call(12, &request).unwrap();
+    assert!(answer.responses[0].partitions[0].records.as_ref().unwrap().len() > 600_000);
+    broker.stop();
+}

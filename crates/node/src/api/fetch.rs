@@ -456,7 +456,9 @@ fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limi
         };
         let found = source.partitions.replicas.find(&image, id, key.partition);
         let is_throttled = limits.follower.is_some() && found.as_ref().is_ok_and(|partition| partition.is_throttled());
+        let mut is_backlog = false;
         let answer = found.and_then(|partition| {
+            is_backlog = limits.min_bytes > 1 && partition.is_in_older_segment(wanted.offset, limits.upto);
             let rack = limits.rack.as_ref();
             match rack.and_then(|rack| closer(&image, &partition, wanted, rack)) {
                 Some(elsewhere) => Ok(elsewhere),
@@ -474,6 +476,8 @@ fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limi
         read.throttled += if is_throttled { bytes } else { 0 };
         read.urgent |= answer.error_code != 0 || answer.diverging_epoch.end_offset >= 0;
         read.urgent |= answer.preferred_read_replica >= 0;
+        // A read ends with its segment, so waiting would not bring more.
+        read.urgent |= is_backlog && bytes > 0;
         let partition_index = key.partition;
         read.answers.push((
             key.clone(),

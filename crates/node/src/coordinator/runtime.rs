@@ -99,9 +99,10 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     /// is committed.
     pub async fn run(self: &Arc<Self>, partition: PartitionId, command: M::Command) -> Result<M::Reply, ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
+        let can_commit = shard.partition.has_enough_in_sync();
         // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
         // again.
-        if M::means_to_write(&command) && !shard.partition.has_enough_in_sync() {
+        if M::means_to_write(&command) && !can_commit {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let (answer, begins) = {
@@ -109,6 +110,10 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             let (ticket, answer) = state.admit()?;
             let decide = |machine: &mut M, world: &M::World| machine.decide(world, ticket, command);
             let begins = self.judge(&shard, &mut state, decide)?;
+            if !can_commit {
+                // The wait would be in vain. Other brokers send one request at a time, so it would delay other partitions, too.
+                state.refuse_uncommitted(ErrorCode::CoordinatorNotAvailable);
+            }
             (answer, begins)
         };
         if begins {

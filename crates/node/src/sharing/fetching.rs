@@ -165,12 +165,16 @@ fn wanted(lease: &Lease, limits: &FetchLimits<'_>) -> Result<Option<Range<Offset
     Ok(wanted.flatten())
 }
 
-/// How many bytes the partitions have from their next available records on. A partition with an error counts as enough.
+/// How many bytes the partitions have from their next available records on. A partition with an error counts as enough,
+/// and so does one whose read would end with a closed segment.
 fn readable_bytes(sources: &[Source], limits: &FetchLimits<'_>) -> u64 {
     let bytes = |lease: &Lease| {
         let Some(wanted) = wanted(lease, limits).ok()? else {
             return Some(0);
         };
+        if lease.replica.is_in_older_segment(wanted.start, limits.upto()) {
+            return None;
+        }
         let upto = lease.replica.upto(limits.upto());
         Some(
             lease

@@ -524,3 +524,25 @@ async fn timers_wait_while_too_few_replicas_are_in_sync_so_that_reads_continue()
         tokio::task::yield_now().await;
     }
 }
+
+#[tokio::test]
+async fn a_read_does_not_wait_for_records_that_too_few_replicas_are_left_to_commit() {
+    let scene = Scene::with(Linger::WhileBusy).await;
+    lead(&scene.partition, 1, &[1, 2]);
+    let added = scene.ask(Ask::Add(5, 0)).await;
+    while scene.partition.log().end_offset() < 1 {
+        tokio::task::yield_now().await;
+    }
+    scene.partition.set_settings(Arc::new(LogSettings {
+        min_insync_replicas: 2,
+        ..LogSettings::default()
+    }));
+    scene.partition.follow_metadata(&metadata::Partition {
+        leader_epoch: 1,
+        partition_epoch: 9,
+        ..metadata::Partition::new(0, vec![1, 2], vec![DIRECTORY; 2], vec![1])
+    });
+    let at_once = timeout(Duration::ZERO, scene.coordinators.run(0, Ask::Total)).await;
+    assert_eq!(at_once, Ok(Err(ErrorCode::CoordinatorNotAvailable)));
+    assert_eq!(told(vec![added]).await, [Err(ErrorCode::CoordinatorNotAvailable)]);
+}
