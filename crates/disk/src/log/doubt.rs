@@ -63,7 +63,7 @@ impl Log {
             .is_ok()
     }
 
-    /// If `error` says that a file is missing, this puts empty files in the place of closed segments that somebody has deleted.
+    /// If `error` says that a file is missing, this puts empty files in the place of closed segments that were deleted from outside.
     /// From then on, the loss is handled like any other damage. Returns whether there was such a segment.
     pub(super) fn replace_deleted_files(&self, error: &io::Error) -> bool {
         if error.kind() != io::ErrorKind::NotFound {

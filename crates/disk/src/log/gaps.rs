@@ -32,7 +32,15 @@ impl Log {
                 self.producer(header.producer_id)
                     .and_then(|known| known.txn_first_offset)
             };
-            if header.is_control() && header.count == 0 && is_open().is_some() {
+            let was_ended = || {
+                let earlier = batches(records)
+                    .map(|batch| batch.header)
+                    .take_while(|earlier| earlier.base_offset < header.base_offset);
+                earlier
+                    .filter(BatchHeader::is_control)
+                    .any(|marker| marker.producer_id == header.producer_id)
+            };
+            if header.is_control() && header.count == 0 && is_open().is_some() && !was_ended() {
                 return Missed::Outcome;
             }
             let expected = previous.map_or_else(|| self.end_offset(), |previous| previous.next_offset());

@@ -56,15 +56,10 @@ pub fn start(
     );
     chores.spawn(critical_task::watch("compaction", cleaning));
     let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
-    let placing = placing::run(
-        hosting.clone(),
-        published,
-        lifecycle.shared_epoch(),
-        channel.clone(),
-        stop.clone(),
-    );
+    let epoch = lifecycle.shared_epoch();
+    let placing = placing::run(hosting.clone(), published, epoch.clone(), channel.clone(), stop.clone());
     chores.spawn(critical_task::watch("the making of logs", placing));
-    let isr = isr::run(hosting.clone(), lifecycle.shared_epoch(), channel, stop.clone());
+    let isr = isr::run(hosting.clone(), epoch, channel, stop.clone());
     chores.spawn(critical_task::watch(
         "what the controller is told of replicas in sync",
         isr,

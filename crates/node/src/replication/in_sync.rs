@@ -19,7 +19,7 @@ pub struct Uncommitted {
 }
 
 impl Held {
-    /// What a writer has to wait for if its records end at `end`; `None` if the partition has no other replicas.
+    /// The wait for records that end at `end`. Returns `None` if the partition has no other replicas.
     pub(super) fn uncommitted(&self, end: Offset) -> Option<Uncommitted> {
         let leads_since = self.leads_since;
         self.leader.is_some().then_some(Uncommitted { end, leads_since })

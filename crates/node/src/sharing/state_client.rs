@@ -192,10 +192,12 @@ impl StateClient {
             }],
             ..Default::default()
         };
-        let answer = self
-            .send(leader, 7, &request)
-            .await
-            .map_err(|_| ErrorCode::LeaderNotAvailable)?;
+        let send = || self.send(leader, 7, &request);
+        let answer = match send().await {
+            Ok(answer) => answer,
+            // The leader may have restarted since this connection was last used.
+            Err(_) => send().await.map_err(|_| ErrorCode::LeaderNotAvailable)?,
+        };
         let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let found = found.ok_or(ErrorCode::UnknownServerError)?;
         check(found.error_code, &None).map_err(|error| error.code)?;

@@ -2,7 +2,7 @@
 
 use crate::log::cleaner::Dirt;
 use crate::log::tests::world::{Known, NOW, World, marker};
-use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How};
+use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How, Missed};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
@@ -611,4 +611,23 @@ fn a_copy_keeps_its_log_start_offset_if_its_first_batch_is_too_far_away_for_the_
     world.reopen(false, known);
     assert_eq!((world.log.log_start(), world.log.doubtful_from()), (0, None));
     assert_eq!(world.read_from(1).unwrap(), [FAR]);
+}
+
+#[test]
+fn an_empty_marker_after_a_real_one_hides_no_outcome_from_a_follower() {
+    let (leader, follower) = (compacted(), compacted());
+    leader.append(&record(spec(7, 0, true), "key", Some("value"))).unwrap();
+    follower
+        .log
+        .append_as_follower(&leader.all_batches()[0], 0, NOW)
+        .unwrap();
+    let marker_at = |base_offset| BatchSpec {
+        base_offset,
+        control: true,
+        ..spec(7, -1, true)
+    };
+    let real = record(marker_at(1), "key", None);
+    let empty = BatchBuilder::new(marker_at(2)).finish(Compression::NONE);
+    assert_eq!(follower.log.missed_in(&empty, NOW), Missed::Outcome);
+    assert_ne!(follower.log.missed_in(&[real, empty].concat(), NOW), Missed::Outcome);
 }
