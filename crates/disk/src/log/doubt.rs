@@ -72,14 +72,17 @@ impl Log {
         may_take_long(|| {
             // Files are renamed and removed only under this lock.
             let _writer = self.writer();
-            let segments = self.segments();
-            let closed = segments.iter().rev().skip(1).filter(|_| self.usable().is_ok());
-            let paths = closed.map(|segment| segment.log_path());
-            let replaced = paths.filter(|path| File::create_new(path).is_ok());
-            replaced
-                .inspect(|path| error!("{} was deleted while it was in use", path.display()))
-                .count()
-                > 0
+            let mut has_replaced = false;
+            for pair in self.segments().windows(2).rev().filter(|_| self.usable().is_ok()) {
+                let [path, next] = [0, 1].map(|index| pair[index].log_path());
+                if let Ok(file) = File::create_new(&path) {
+                    error!("{} was deleted while it was in use", path.display());
+                    // Retention judges it by this time. If that cannot be set, it only deletes the segment later.
+                    let _ = next.metadata().and_then(|next| file.set_modified(next.modified()?));
+                    has_replaced = true;
+                }
+            }
+            has_replaced
         })
     }
 

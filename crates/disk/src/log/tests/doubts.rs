@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::Offset;
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
@@ -524,6 +524,18 @@ fn a_segment_file_that_is_deleted_while_the_log_is_open_counts_as_damage() {
         log.copy_again(NOW).unwrap();
         assert_eq!((log.end_offset(), log.doubtful_from()), (0, None));
     }
+}
+
+#[test]
+fn a_deleted_segment_file_expires_with_the_next_segment() {
+    let mut world = World::small_segments();
+    world.fill(COUNT);
+    world.restart();
+    std::fs::remove_file(world.path("00000000000000000000.log")).unwrap();
+    let next = File::open(world.log.segments()[1].log_path()).unwrap();
+    next.set_modified(std::time::UNIX_EPOCH).unwrap();
+    world.set(|settings| settings.retention_ms = 1_000);
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 1);
 }
 
 #[test]
