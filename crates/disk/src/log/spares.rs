@@ -3,11 +3,8 @@
 //! The leader's log may be damaged, too, in another place. Then a spare segment may have the only good copy of some records.
 //! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end, and all of them are when
 //! the copy would nearly fill the disk. A copy of its transaction index lies beside each spare.
-//!
-//! Each broker compacts on its own, so the first part of one replica does not fit the rest of another: a transaction may lack its
-//! marker, and a value its tombstone. So the spares of a compacted log are kept together, and taken back together.
 
-use crate::log::replica::{Log, Writer, segment_of};
+use crate::log::replica::{ActiveProducer, Log, Writer, segment_of};
 use crate::storage::folder::{DELETED, SPARE, TXN_INDEX, file_name};
 use crate::storage::limits::disk_space;
 use crate::storage::replace::{remove_if_there, with_suffix};
@@ -44,16 +41,6 @@ pub(crate) struct Spares {
     /// The log end offset at which they were last searched. A search may read a whole file, so it is not repeated.
     searched_at: Option<Offset>,
     stopped_at: Option<Bookmark>,
-}
-
-impl Spares {
-    fn forget_search(&mut self) {
-        (self.searched_at, self.stopped_at) = (None, None);
-    }
-
-    fn reach_beyond(&self, offset: Offset) -> bool {
-        self.files.iter().any(|offsets| offsets.end > offset)
-    }
 }
 
 /// The place in a spare after the last batch that was taken from it.
@@ -152,12 +139,6 @@ impl Log {
     fn keep_spares(&self, from: Offset, now: Timestamp) {
         // A spare that is about to be deleted may have the name of a new one.
         let _ = self.delete_expired_files(now);
-        self.writer().spares.forget_search();
-        if !self.has_spares() {
-            self.drop_spares();
-        } else if self.settings().batches.compacted {
-            return;
-        }
         let (segments, log_end) = (self.segments(), self.end_offset());
         for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, from)) {
             let end = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
@@ -168,6 +149,8 @@ impl Log {
                 warn!("{} cannot be kept as a spare: {error}", segment.log_path().display());
             }
         }
+        let spares = &mut self.writer().spares;
+        (spares.searched_at, spares.stopped_at) = (None, None);
     }
 
     fn keep_spare(&self, segment: &Segment, wanted: Range<Offset>) -> io::Result<()> {
@@ -231,9 +214,10 @@ impl Log {
         has_grown
     }
 
-    /// Whether spares have records beyond the end of the log.
-    pub fn has_spares(&self) -> bool {
-        self.writer().spares.reach_beyond(self.end_offset())
+    /// Where the spares end, if that is beyond the end of the log.
+    pub fn end_of_spares(&self) -> Option<Offset> {
+        let end = self.writer().spares.files.iter().map(|offsets| offsets.end).max();
+        end.filter(|end| *end > self.end_offset())
     }
 
     /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
@@ -246,11 +230,6 @@ impl Log {
             if !files.iter().any(|file| self.is_continued_by(file, leader_epoch)) {
                 return Ok(());
             }
-            if self.settings().batches.compacted {
-                let back = |to: Offset, file: &Range<Offset>| if file.end < to { to } else { to.min(file.start) };
-                let start = files.iter().rfold(self.end_offset(), back);
-                self.truncate_to(start.max(self.log_start()), now)?;
-            }
             let end = self.end_offset();
             warn!(
                 "{}: the copy was not finished, so its old segments are used from offset {end} on",
@@ -260,7 +239,7 @@ impl Log {
             for file in files.iter().filter(|offsets| offsets.end > end) {
                 self.append_from(file, 0, Wanted::All, leader_epoch, now);
                 // The disk may not have room for all of them twice.
-                self.release_passed_spares(&mut self.writer(), now);
+                self.release_spares(&mut self.writer(), now);
                 self.guarded(self.delete_expired_files(now))?;
             }
             Ok(())
@@ -333,7 +312,9 @@ impl Log {
         let is_lost = |txn: &&AbortedTxn| (self.end_offset()..until).contains(&txn.last_offset);
         for txn in aborted.iter().filter(is_lost) {
             let producer = self.producer(txn.producer_id);
-            let Some(producer) = producer.filter(|producer| producer.txn_first_offset == Some(txn.first_offset)) else {
+            // Compaction may have removed the first batches of the transaction.
+            let is_open = |producer: &ActiveProducer| producer.txn_first_offset >= Some(txn.first_offset);
+            let Some(producer) = producer.filter(is_open) else {
                 continue;
             };
             let spec = BatchSpec {
@@ -394,12 +375,6 @@ impl Log {
 
     /// Has the spares deleted whose records are all in the log again.
     pub(super) fn release_spares(&self, writer: &mut Writer, now: Timestamp) {
-        if !(writer.spares.reach_beyond(self.end_offset()) && self.settings().batches.compacted) {
-            self.release_passed_spares(writer, now);
-        }
-    }
-
-    fn release_passed_spares(&self, writer: &mut Writer, now: Timestamp) {
         let is_copied = |offsets: &mut Range<Offset>| offsets.end <= self.end_offset();
         for offsets in writer.spares.files.extract_if(.., is_copied) {
             writer

@@ -171,7 +171,7 @@ impl Partition {
     pub(super) fn take_back_spares(&self, leader_epoch: LeaderEpoch) {
         let log = {
             let mut held = self.held.write();
-            if held.role.leads || held.role.leader_epoch >= leader_epoch || !held.log.has_spares() {
+            if held.role.leads || held.role.leader_epoch >= leader_epoch || held.log.end_of_spares().is_none() {
                 return;
             }
             // This takes long, so the lock is released. Late responses of the former leader must not change the log meanwhile.
@@ -260,9 +260,9 @@ impl Partition {
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.log_start } else { 0 };
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
-        // A log with a hole is still better than an empty one.
+        // A log with a hole is still better than an empty one, and so are spares.
         let end = if theirs.log_start == theirs.end {
-            log.end_as_leader()
+            log.end_of_spares().unwrap_or_else(|| log.end_as_leader())
         } else {
             standing.end
         };

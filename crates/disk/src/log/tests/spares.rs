@@ -122,26 +122,16 @@ fn a_transaction_stays_aborted_if_its_marker_is_damaged_in_the_spare() {
 }
 
 #[test]
-fn a_compacted_log_is_not_made_of_a_partial_copy_and_of_spares() {
-    let (own, leader) = (compacted(), compacted());
-    for world in [&own, &leader] {
-        world.put("key", Some("replaced"));
-        world.put("other", Some("value"));
-        world.log.roll(NOW).unwrap();
-        world.put("key", Some("value"));
-    }
-    own.roll_and_clean();
-    let records = own.records();
-    // The copy begins anew once, as after a change of the leader.
-    for _ in 0..2 {
-        own.log.truncate_fully_to_copy(0, NOW).unwrap();
-        for batch in &leader.all_batches()[..2] {
-            own.log.append_as_follower(batch, 0, NOW).unwrap();
+fn records_that_the_copy_has_repaired_survive_when_spares_are_taken_back() {
+    for is_compacted in [false, true] {
+        let (mut world, whole) = cut_log();
+        world.set(|settings| settings.batches.compacted = is_compacted);
+        for batch in &whole[1..=8] {
+            world.log.append_as_follower(batch, 0, NOW).unwrap();
         }
-        own.log.delete_expired_files(NOW).unwrap();
+        world.log.take_back_spares(1, NOW).unwrap();
+        assert_eq!(world.all_batches(), whole);
     }
-    own.log.take_back_spares(1, NOW).unwrap();
-    assert_eq!(own.records(), records);
 }
 
 #[test]

@@ -396,3 +396,16 @@ fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
     let accepted_at = (0..100).find(|_| partition.append_fetched(1, &fetched, Timestamp::MAX).is_ok());
     assert_eq!(accepted_at, Some(MOST_REFUSALS));
 }
+
+#[test]
+fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    partition.log().truncate_fully_to_copy(0, 0).unwrap();
+    let empty = Diverging {
+        epoch: -1,
+        end: 0,
+        log_start: 0,
+    };
+    assert_eq!(partition.answer_comparison(1, empty, 0).unwrap().end, 1);
+}
