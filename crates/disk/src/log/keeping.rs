@@ -36,6 +36,10 @@ pub(super) fn stop_key() -> TopicPartition {
     (METADATA_TOPIC.to_string(), 0)
 }
 
+/// The entry in the files of `CLOSED` for a log that could not be opened. It was not checked, so the clean shutdown proves
+/// nothing about it.
+pub(super) const NOT_OPENED: Offset = -1;
+
 /// The first 63 bits of a topic id, which fit into a checkpoint file.
 pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
     (u128::from_be_bytes(id) >> 65) as i64
@@ -172,6 +176,7 @@ impl LogDirs {
         for (name, number) in CLOSED {
             failed.extend(self.each_dir(number, |dir, mut numbers| {
                 numbers.insert(stop_key(), broker_epoch);
+                numbers.extend(self.broken_in(dir).into_iter().map(|log| (log, NOT_OPENED)));
                 dir.write_checkpoint(name, numbers)
             }));
         }
@@ -195,11 +200,19 @@ impl LogDirs {
 
     /// Logs that could not be opened keep their entries, because the next start may be able to open them.
     fn write_checkpoint(&self, dir: &Dir, name: &'static str, mut offsets: Offsets) -> io::Result<()> {
-        let broken = Vec::from_iter(self.table().broken.keys().cloned());
-        for log in broken {
+        for log in self.broken_in(dir) {
             offsets.extend(dir.in_checkpoint(name, &log).map(|offset| (log, offset)));
         }
         dir.write_checkpoint(name, offsets)
+    }
+
+    fn broken_in(&self, dir: &Dir) -> Vec<TopicPartition> {
+        let table = self.table();
+        let here = table
+            .broken
+            .iter()
+            .filter(|(_, broken)| std::ptr::eq(&*broken.dir, dir));
+        here.map(|(log, _)| log.clone()).collect()
     }
 
     /// Removes a log from the checkpoints before another log gets its name.

@@ -4,7 +4,7 @@ use crate::log::dir::{Dir, FolderName, STRAY};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::extents::Extent;
 use crate::log::inventory::Inventory;
-use crate::log::keeping::{short_id, stop_key};
+use crate::log::keeping::{NOT_OPENED, short_id, stop_key};
 use crate::log::losses;
 use crate::log::open::{OpenHow, OpenReport};
 use crate::log::replica::Log;
@@ -452,7 +452,7 @@ impl LogDirs {
         }
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !found.is_future).unwrap_or(0);
         let how = OpenHow {
-            clean: found.dir.last_stop.clean,
+            clean: found.dir.last_stop.clean && found.checkpoints.closed_sizes.get(&key) != Some(&NOT_OPENED),
             recovery_point: offset(&found.checkpoints.recovery_points),
             log_start: offset(&found.checkpoints.log_starts),
             high_watermark: offset(&found.checkpoints.high_watermarks),

@@ -633,7 +633,7 @@ fn checkpoints_of_a_deleted_log_do_not_apply_to_a_new_log_of_the_same_name() {
 }
 
 #[test]
-fn a_log_that_cannot_be_opened_keeps_its_entries_in_the_checkpoints() {
+fn a_log_that_cannot_be_opened_keeps_its_checkpoints_and_does_not_count_as_closed() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 5);
@@ -644,10 +644,12 @@ fn a_log_that_cannot_be_opened_keeps_its_entries_in_the_checkpoints() {
     let (broker, report) = broker.restart(false);
     assert_eq!(report.broken.len(), 1, "{report:?}");
     broker.dirs.keep_log_starts().unwrap();
+    assert!(broker.dirs.close_clean(2, 1, NOW).is_empty());
     std::fs::remove_dir(obstacle).unwrap();
     std::fs::remove_file(broker.path("one/t-0/leader-epoch-checkpoint")).unwrap();
     let (broker, _) = broker.restart(false);
-    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 2);
+    let log = broker.dirs.get("t", 0).unwrap();
+    assert_eq!((log.log_start(), log.end_offset(), log.is_end_unproven()), (2, 5, true));
 }
 
 #[test]
