@@ -114,8 +114,13 @@ impl Admin {
             replicas.swap(index, chance::below(index as u64 + 1) as usize);
         }
         replicas.truncate(2 + chance::below(2) as usize);
+        self.move_to(partition, &replicas).await;
+    }
+
+    /// Reassigns one partition, and does not wait until that is done.
+    pub async fn move_to(&mut self, partition: Partition, replicas: &[i32]) {
         let moved = self
-            .assign(vec![(partition.topic.name.into(), partition.index)], &replicas)
+            .assign(vec![(partition.topic.name.into(), partition.index)], replicas)
             .await;
         self.history
             .note(format_args!("{partition} moves to {replicas:?}: {moved:?}"));

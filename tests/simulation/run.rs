@@ -21,7 +21,7 @@ use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
 use crate::transactions::{Transactional, Written};
 use crate::wiretap;
-use crate::writers::Writer;
+use crate::writers::{Writer, write_to_all};
 use ottla_base::system::simulated::{chance, disk, hosts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -327,6 +327,10 @@ impl Clients {
                 history: history.clone(),
             };
             clients.add(writer.name.clone(), writer.run_hastily(stopping.clone()));
+            clients.add(
+                "spread".into(),
+                write_to_all(&NUMBERS, history.clone(), stopping.clone()),
+            );
         }
         for number in (0..GROUPS).take(most) {
             let committer = Committer {

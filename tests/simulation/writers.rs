@@ -4,7 +4,7 @@
 use crate::client::Client;
 use crate::cluster::{is_alone, losses};
 use crate::history::{History, key_of};
-use crate::topics::{Keeping, Partition};
+use crate::topics::{Keeping, Partition, Topic};
 use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
@@ -159,7 +159,7 @@ impl Writer {
             let batch = batch(BatchSpec::default(), &values, None);
             let request = ProduceRequest {
                 acks: 1,
-                ..request((self.partition, &batch), None)
+                ..request(self.partition.topic, [(self.partition.index, batch)])
             };
             if client.ask::<_, ProduceResponse>(leader, &request, 12).await.is_err() {
                 return;
@@ -221,31 +221,58 @@ impl Writer {
     }
 }
 
+/// Sends requests with a record for each partition of a topic to any broker, until it is told to stop. That broker refuses some
+/// of them, and waits for followers with the others. No record is sent twice.
+pub async fn write_to_all(topic: &'static Topic, history: Arc<History>, stop: watch::Receiver<bool>) {
+    let mut client = Client::new("spread", topic.name);
+    while !*stop.borrow() {
+        sleep(Duration::from_millis(chance::below(1_500))).await;
+        let round = history.writers();
+        let value = |index: i32| format!("spread {round} {index}");
+        let batches = (0..topic.partitions).map(|index| (index, batch(BatchSpec::default(), &[value(index)], None)));
+        let before = losses();
+        let answer: Result<ProduceResponse, _> = client.ask(Client::anybody(), &request(topic, batches), 12).await;
+        // After a loss, the only copy may be gone already.
+        let Some(answer) = answer.ok().filter(|_| before == losses()) else {
+            continue;
+        };
+        let partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+        for written in partitions.filter(|partition| partition.error_code == 0) {
+            let partition = topic.partition(written.index);
+            history.acknowledged(partition, written.base_offset, &value(written.index));
+        }
+    }
+}
+
 /// Sends a batch and returns the leader's answer, if there is one. Since version 12 this also adds the partition to the
 /// transaction (KIP-890).
 pub async fn produced(
     client: &mut Client,
     leader: i32,
-    batch: (Partition, &Bytes),
+    (partition, batch): (Partition, &Bytes),
     transactional_id: Option<&str>,
 ) -> Option<PartitionProduceResponse> {
-    let answer: ProduceResponse = client.ask(leader, &request(batch, transactional_id), 12).await.ok()?;
+    let request = ProduceRequest {
+        transactional_id: transactional_id.map(Into::into),
+        ..request(partition.topic, [(partition.index, batch.clone())])
+    };
+    let answer: ProduceResponse = client.ask(leader, &request, 12).await.ok()?;
     let topic = answer.responses.into_iter().next()?;
     topic.partition_responses.into_iter().next()
 }
 
-fn request((partition, batch): (Partition, &Bytes), transactional_id: Option<&str>) -> ProduceRequest {
-    let data = PartitionProduceData {
-        index: partition.index,
-        records: Some(Records::Bytes(batch.clone())),
-    };
+fn request(topic: &Topic, batches: impl IntoIterator<Item = (i32, Bytes)>) -> ProduceRequest {
+    let partitions = batches.into_iter().map(|(index, batch)| PartitionProduceData {
+        index,
+        records: Some(Records::Bytes(batch)),
+    });
     ProduceRequest {
-        transactional_id: transactional_id.map(Into::into),
+        transactional_id: None,
         acks: -1,
         timeout_ms: 3_000,
         topic_data: vec![TopicProduceData {
-            name: partition.topic.name.into(),
-            partition_data: vec![data],
+            name: topic.name.into(),
+            partition_data: partitions.collect(),
             ..Default::default()
         }],
     }

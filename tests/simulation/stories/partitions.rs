@@ -16,7 +16,7 @@ use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
 use crate::topics;
 use crate::topics::{LATEST, NUMBERS, PARTS};
-use ottla_base::system::simulated::{disk, net};
+use ottla_base::system::simulated::{chance, disk, net};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -100,6 +100,9 @@ pub const ALL: &[Story] = &[
     story("flipped-epoch", CLUSTER, |stage| Box::pin(flipped_epoch(stage))),
     story("start-above-leader", CLUSTER, |stage| {
         Box::pin(start_above_leader(stage))
+    }),
+    story("moves-with-one-replica", CLUSTER, |stage| {
+        Box::pin(moves_with_one_replica(stage))
     }),
 ];
 
@@ -594,5 +597,23 @@ async fn deletion_while_leader_is_away(stage: &Stage) {
     Admin::new(stage.history.clone()).delete_below(partition, 3).await;
     stage.cluster.start(3);
     stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A partition with one replica moves from broker to broker while a producer writes, and its new broker is killed each time.
+async fn moves_with_one_replica(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    let mut admin = Admin::new(stage.history.clone());
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    for broker in [1, 2, 3, 1, 3, 2] {
+        let disturb = async {
+            admin.move_to(partition, &[broker.into()]).await;
+            sleep(Duration::from_millis(chance::below(300))).await;
+            stage.cluster.kill(broker).await;
+            stage.cluster.start(broker);
+        };
+        tokio::join!(stage.write(partition, 30), disturb);
+    }
+    stage.let_lead(1).await;
     stage.judge(partition).await;
 }
