@@ -34,10 +34,10 @@ const LARGEST_HEAD: usize = 64 << 10;
 const MOST_HEADERS: usize = 64;
 /// Time limit for a whole request and its response.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Time limit for sending a request while all connections are in use. A health probe sends its request as soon as it
-/// connects, so only silent clients are closed. Even with thousands of them per second, there is room for the probe.
+/// Time limit for sending a request, and for waiting to be handled, while all connections are in use. A health probe sends
+/// its request as soon as it connects, and never waits. Even with thousands of other clients per second, there is room for it.
 const PATIENCE_TO_ASK: Duration = Duration::from_millis(10);
-/// Time limit for reading the next piece of a response, or for waiting to be handled, while all connections are in use.
+/// Time limit for reading the next piece of a response while all connections are in use.
 const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(250);
 /// Responses are sent in pieces of this size.
 const PIECE: usize = 64 << 10;
@@ -202,7 +202,7 @@ impl Places {
     /// Waits until another request may be handled.
     async fn turn<'a>(&self, turns: &'a Semaphore) -> io::Result<SemaphorePermit<'a>> {
         let turn = async { turns.acquire().await.map_err(io::Error::other) };
-        self.unless_others_wait(PATIENCE_IN_A_CROWD, turn).await
+        self.unless_others_wait(PATIENCE_TO_ASK, turn).await
     }
 
     /// Runs a step, but gives up if it takes longer than `patience` while all connections are in use. Otherwise silent
