@@ -3,9 +3,10 @@
 use crate::admins::Admin;
 use crate::client::Client;
 use crate::cluster::CONTROLLER;
-use crate::configs::{TOPIC, set_config};
-use crate::damage::{flip_bit, flip_second_offset, halve, nth_segment};
+use crate::configs::{BROKER, TOPIC, set_config};
+use crate::damage::{Damage, flip_bit, flip_second_offset, halve, nth_segment};
 use crate::readers::{earliest, read_all, read_past_damage};
+use crate::replicas::end_of;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
@@ -52,6 +53,12 @@ pub const ALL: &[Story] = &[
     }),
     story("leader-gets-short-file", CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, halve))
+    }),
+    story("leader-loses-disk-during-copy", CLUSTER, |stage| {
+        Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk))
+    }),
+    story("leader-loses-end-during-copy", CLUSTER, |stage| {
+        Box::pin(leader_fails_during_copy(stage, Damage::MissingLastSegment))
     }),
 ];
 
@@ -237,6 +244,33 @@ async fn hole_has_the_marker(stage: &Stage) {
     let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
     if !is_committed || !read.is_ok_and(|all| all.values().any(|value| value == "committed")) {
         stage.history.wrong("the second transaction is lost");
+    }
+}
+
+/// Broker 2 has lost a segment and copies the log again. When it has passed that segment, the leader loses records that are
+/// left only in the spares of broker 2.
+async fn leader_fails_during_copy(stage: &Stage, loss: Damage) {
+    let partition = NUMBERS.partition(0);
+    let name = partition.to_string();
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    stage.cluster.stop(1).await;
+    stage.write_sized(partition, 12, NUMBERS.largest, PATIENCE).await;
+    set_config(TOPIC, NUMBERS.name, "follower.replication.throttled.replicas", "0:2").await;
+    set_config(BROKER, "2", "follower.replication.throttled.rate", "1").await;
+    stage.cluster.stop(2).await;
+    damage(stage, (2, partition), 1, remove);
+    stage.cluster.start(2);
+    sleep(Duration::from_secs(2)).await;
+    stage.cluster.stop(3).await;
+    if !end_of(2, &name).is_some_and(|end| (2..8).contains(&end)) {
+        return stage.history.wrong("the throttle has not stopped the copy half way");
+    }
+    set_config(TOPIC, NUMBERS.name, "follower.replication.throttled.replicas", "").await;
+    stage.damage(loss, 3, &name);
+    [1, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    for broker in [3, 2] {
+        stage.let_lead(broker).await;
+        stage.judge(partition).await;
     }
 }
 

@@ -223,14 +223,13 @@ impl Log {
     /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
     /// doubtful again from there on. After a crash, this continues where it has stopped.
     pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> Result<(), Rejection> {
-        let mut files = self.writer().spares.files.clone();
-        files.sort_by_key(|offsets| offsets.start);
+        let (files, end) = (self.sorted_spares(), self.end_offset());
         may_take_long(|| {
-            // A complete copy leaves spares whose last records were never committed.
-            if !files.iter().any(|file| self.is_continued_by(file, leader_epoch)) {
+            // A complete copy leaves spares whose last records were never committed. One that cannot be read may have others.
+            let is_useless = |file| matches!(self.first_in_spare(file, end, leader_epoch), Ok(None));
+            if files.iter().all(is_useless) {
                 return Ok(());
             }
-            let end = self.end_offset();
             warn!(
                 "{}: the copy was not finished, so its old segments are used from offset {end} on",
                 self.name
@@ -246,15 +245,34 @@ impl Log {
         })
     }
 
-    /// Whether this spare has a batch that can be appended. If it cannot be read, it may have one.
-    fn is_continued_by(&self, offsets: &Range<Offset>, epoch: LeaderEpoch) -> bool {
-        let ([path, _], end) = (self.spare_paths(offsets), self.end_offset());
-        let search = || -> io::Result<bool> {
-            let file = File::open(path)?;
-            let mut scan = Scan::new(&file, 0, file.metadata()?.len(), offsets.start, WINDOW);
-            Ok(next_intact(&mut scan, end, |header| self.fits(header, offsets, epoch))?.is_some())
-        };
-        offsets.end > end && search().unwrap_or(true)
+    /// The leader epoch of the first batch from `from` on that could be taken back. `epoch` is the current one.
+    pub fn epoch_in_spares(&self, from: Offset, epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+        let search = |file| may_take_long(|| self.first_in_spare(file, from, epoch)).ok()?;
+        let first = self.sorted_spares().iter().find_map(search);
+        first.map(|header| header.leader_epoch)
+    }
+
+    fn sorted_spares(&self) -> Vec<Range<Offset>> {
+        let mut files = self.writer().spares.files.clone();
+        files.sort_by_key(|offsets| offsets.start);
+        files
+    }
+
+    /// The first batch of this spare that has offsets from `from` on, and can be appended.
+    fn first_in_spare(
+        &self,
+        offsets: &Range<Offset>,
+        from: Offset,
+        epoch: LeaderEpoch,
+    ) -> io::Result<Option<BatchHeader>> {
+        let ([path, _], from) = (self.spare_paths(offsets), from.max(self.end_offset()));
+        if offsets.end <= from {
+            return Ok(None);
+        }
+        let file = File::open(path)?;
+        let mut scan = Scan::new(&file, 0, file.metadata()?.len(), offsets.start, WINDOW);
+        let first = next_intact(&mut scan, from, |header| self.fits(header, offsets, epoch))?;
+        Ok(first.map(|batch| batch.header))
     }
 
     /// Whether the leader epoch and the offsets of a batch in this spare are possible. `epoch` is the current one.

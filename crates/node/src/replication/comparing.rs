@@ -256,12 +256,18 @@ impl Partition {
             && log
                 .epoch_at(common_end)
                 .is_some_and(|later| theirs.epoch < later && later < epoch);
-        let has_all = is_prefix || is_overruled;
+        // This replica may be in the middle of a copy. If it is elected, it takes its spares back.
+        let is_whole = log.doubtful_from().is_none_or(|from| from >= log.end_offset());
+        let spares_go_on = is_whole
+            && log
+                .epoch_in_spares(theirs.end.saturating_sub(1), epoch)
+                .is_some_and(|found| is_prefix || found == theirs.epoch);
+        let has_all = is_prefix || is_overruled || spares_go_on;
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.log_start } else { 0 };
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
         // A log with a hole is still better than an empty one, and so are spares.
-        let end = if theirs.log_start == theirs.end {
+        let end = if spares_go_on || theirs.log_start == theirs.end {
             log.end_of_spares().unwrap_or_else(|| log.end_as_leader())
         } else {
             standing.end
@@ -277,6 +283,11 @@ impl Partition {
         }
         self.as_follower.ahead_in.store(epoch, Ordering::Relaxed);
         let own_epoch = log.epoch_at(end - 1).or(log.latest_epoch()).unwrap_or(0);
+        let own_epoch = if has_all {
+            own_epoch.max(theirs.epoch)
+        } else {
+            own_epoch
+        };
         Ok(Standing {
             end: named_end,
             last_epoch: if has_all { theirs.epoch } else { own_epoch },

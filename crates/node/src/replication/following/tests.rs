@@ -275,8 +275,13 @@ fn an_uncommitted_end_before_a_gap_is_fetched_again_once_whatever_the_leader_has
 }
 
 fn record_at(base_offset: Offset) -> Bytes {
+    record_of_epoch(base_offset, -1)
+}
+
+fn record_of_epoch(base_offset: Offset, leader_epoch: LeaderEpoch) -> Bytes {
     let mut batch = BatchBuilder::new(BatchSpec {
         base_offset,
+        leader_epoch,
         ..BatchSpec::default()
     });
     batch.push(0, Some(b"key"), Some(b"value"), &[]);
@@ -408,4 +413,25 @@ fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
         log_start: 0,
     };
     assert_eq!(partition.answer_comparison(1, empty, 0).unwrap().end, 1);
+}
+
+#[test]
+fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
+    for (leaders_epoch, named_end) in [(0, 3), (1, 0)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, false);
+        for offset in [1, 2] {
+            partition
+                .log()
+                .append_as_follower(&record_of_epoch(offset, 0), 0, 0)
+                .unwrap();
+        }
+        partition.log().truncate_fully_to_copy(0, 0).unwrap();
+        let theirs = Diverging {
+            epoch: leaders_epoch,
+            end: 2,
+            log_start: 0,
+        };
+        assert_eq!(partition.answer_comparison(1, theirs, 0).unwrap().end, named_end);
+    }
 }
