@@ -8,6 +8,7 @@ use crate::config::error::ConfigError;
 use crate::config::key::Origin;
 use crate::config::values::Values;
 use crate::config::{BrokerConfig, Properties, keys, reconfigure};
+use std::mem::take;
 use std::sync::Arc;
 
 /// Normally a static key. It can be changed at run time only with `BrokerConfig::tells_anew`.
@@ -34,6 +35,14 @@ pub struct Update {
     pub warnings: Vec<String>,
 }
 
+/// One dynamic config, either of this broker or of all brokers.
+#[derive(Clone, Copy)]
+struct Setting<'a> {
+    is_own: bool,
+    name: &'a str,
+    text: &'a str,
+}
+
 impl LiveConfig {
     /// The configuration before any dynamic config has been read from the metadata log.
     pub fn new(start: BrokerConfig) -> LiveConfig {
@@ -58,15 +67,58 @@ impl LiveConfig {
         let mut config = self.clone();
         config.for_all = self.keep_usable(for_all, false, &mut warnings);
         config.for_this = self.keep_usable(for_this, true, &mut warnings);
-        let mut given = self.start.given().clone();
-        overlay(&mut given, &config.for_all);
-        overlay(&mut given, &config.for_this);
-        clamp(&mut given, self.start.values(), &mut warnings);
-        match self.start.with_given(given) {
+        let combined = config.combined(&mut warnings).or_else(|_| {
+            config.drop_conflicts(&mut warnings);
+            config.combined(&mut Vec::new())
+        });
+        match combined {
             Ok(current) => config.current = Arc::new(current),
             Err(error) => warnings.push(format!("Dynamic configs could not be applied: {error}")),
         }
         Update { config, warnings }
+    }
+
+    /// The properties file with both levels of dynamic configs on top.
+    fn combined(&self, warnings: &mut Vec<String>) -> Result<BrokerConfig, ConfigError> {
+        let mut given = self.start.given().clone();
+        overlay(&mut given, &self.for_all);
+        overlay(&mut given, &self.for_this);
+        clamp(&mut given, self.start.values(), warnings);
+        self.start.with_given(given)
+    }
+
+    /// Drops the values that do not fit the properties file or each other. The others must stay: without a dynamic
+    /// `log.retention.ms`, for example, records would be deleted too early. This broker's own values are tried first.
+    fn drop_conflicts(&mut self, warnings: &mut Vec<String>) {
+        let (own, defaults) = (take(&mut self.for_this), take(&mut self.for_all));
+        let levels = [(true, &own), (false, &defaults)].into_iter();
+        let settings =
+            levels.flat_map(|(is_own, values)| values.iter().map(move |(name, text)| Setting { is_own, name, text }));
+        // A value may fit only beside another one that comes later, so the refused ones get a second try.
+        let refused = self.add_fitting(&Vec::from_iter(settings));
+        for (setting, error) in self.add_fitting(&Vec::from_iter(refused.into_iter().map(|(setting, _)| setting))) {
+            warnings.push(format!("Dynamic config {} is ignored: {error}", setting.name));
+        }
+    }
+
+    /// Adds these values, half by half if they do not fit together. Returns those that are refused.
+    fn add_fitting<'a>(&mut self, settings: &[Setting<'a>]) -> Vec<(Setting<'a>, ConfigError)> {
+        let mut next = self.clone();
+        for Setting { is_own, name, text } in settings {
+            let level = if *is_own { &mut next.for_this } else { &mut next.for_all };
+            level.insert((*name).into(), (*text).into());
+        }
+        match (next.combined(&mut Vec::new()), settings) {
+            (Ok(_), _) | (_, []) => {
+                *self = next;
+                Vec::new()
+            }
+            (Err(error), [only]) => vec![(*only, error)],
+            (Err(_), _) => {
+                let halves = settings.chunks(settings.len().div_ceil(2));
+                halves.flat_map(|half| self.add_fitting(half)).collect()
+            }
+        }
     }
 
     /// Checks whether these values can replace all dynamic configs, either of this broker or of all brokers.
@@ -263,6 +315,28 @@ mod tests {
         let update = live(&[]).with(&stored, &Properties::new());
         assert_eq!(update.warnings.len(), 4, "{:?}", update.warnings);
         assert_eq!(update.config.for_all, properties(&[("message.max.bytes", "2")]));
+    }
+
+    #[test]
+    fn a_stored_config_that_no_longer_fits_does_not_take_the_others_with_it() {
+        let for_all = properties(&[
+            ("log.cleaner.dedupe.buffer.size", "2097152"),
+            ("log.retention.ms", "-1"),
+        ]);
+        let for_this = properties(&[
+            ("cordoned.log.dirs", "/removed"),
+            ("log.cleaner.threads", "4"),
+            ("message.max.bytes", "3"),
+        ]);
+        let Update { config, warnings } = live(&[]).with(&for_all, &for_this);
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        let values = config.current().values();
+        assert_eq!(values.long("log.retention.ms"), -1);
+        assert_eq!(
+            (values.int("log.cleaner.threads"), values.int("message.max.bytes")),
+            (4, 3)
+        );
+        assert_eq!(config.for_all, properties(&[("log.retention.ms", "-1")]));
     }
 
     #[test]
