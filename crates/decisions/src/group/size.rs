@@ -2,7 +2,10 @@
 
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
+use ottla_base::config::BrokerConfig;
 use ottla_base::machine::Written;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 
@@ -12,6 +15,9 @@ pub const LONGEST_TEXT: usize = i16::MAX as usize - 64;
 
 /// Size of a batch header.
 const HEADER: usize = 61;
+
+/// Maximum size of the records of one command before compression, if they fit into a batch only after it.
+pub const MOST_UNCOMPRESSED: usize = 16 << 20;
 
 const TOPIC: &str = "__consumer_offsets";
 
@@ -67,10 +73,27 @@ pub fn most(world: &CoordinatorInputs) -> usize {
     world.largest_batch(TOPIC).saturating_sub(HEADER)
 }
 
+/// How the records are compressed. `offsets.topic.compression.codec` is a number, unlike other compression configs.
+pub fn compression(config: &BrokerConfig) -> Compression {
+    let id = i16::try_from(config.values().int("offsets.topic.compression.codec")).ok();
+    Compression::of(id.and_then(Codec::from_id).unwrap_or(Codec::None))
+}
+
+/// Whether these records fit into one batch once they are compressed. Some room is left for small records that follow them.
+pub fn fit_compressed(records: &[Record], world: &CoordinatorInputs) -> bool {
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    for record in records {
+        let Ok((key, value)) = record.encode() else {
+            return false;
+        };
+        batch.push(world.now, Some(&key), value.as_deref(), &[]);
+    }
+    batch.finish(compression(&world.config)).len() <= most(world) / 16 * 15
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
     use ottla_schema::group_metadata_key::GroupMetadataKey;
     use ottla_schema::offset_commit_key::OffsetCommitKey;
 

@@ -3,6 +3,7 @@
 use crate::group::records::Record;
 use crate::group::{Groups, size};
 use crate::metadata::CoordinatorInputs;
+use ottla_base::record::compress::Codec;
 use ottla_base::types::ErrorCode;
 
 /// A turn of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
@@ -36,10 +37,20 @@ impl<'a> Turn<'a> {
     }
 
     /// Adds all records or none. If they do not fit, the error is UNKNOWN_SERVER_ERROR, and the rest of the iterator is
-    /// not consumed.
+    /// not consumed. As in Kafka, their size after compression counts. That takes long to find out, so it is done only for the
+    /// first records of a turn.
     pub fn record_all(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ErrorCode> {
         let (before, room) = (self.decision.records.len(), self.room);
-        if records.into_iter().all(|record| self.record_if_it_fits(record)) {
+        let may_shrink = before == 0 && size::compression(&self.world.config).codec != Codec::None;
+        let extra = if may_shrink {
+            size::MOST_UNCOMPRESSED.saturating_sub(room)
+        } else {
+            0
+        };
+        self.room += extra;
+        let has_all = records.into_iter().all(|record| self.record_if_it_fits(record));
+        if has_all && (self.room >= extra || size::fit_compressed(&self.decision.records, self.world)) {
+            self.room = self.room.saturating_sub(extra);
             return Ok(());
         }
         self.decision.records.truncate(before);

@@ -7,7 +7,6 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::machine::{Decision, Machine, Ticket, Written};
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -98,7 +97,7 @@ where
             self.log.push((key, value));
             self.machine.apply(record);
         }
-        let bytes = batch.finish(Compression::NONE).len();
+        let bytes = batch.finish(crate::group::compression(&self.world.config)).len();
         assert!(decision.records.is_empty() || bytes <= self.world.config.message_max_bytes() as usize);
         for (timer, at) in decision.timers {
             match at {

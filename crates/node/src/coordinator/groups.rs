@@ -9,10 +9,8 @@ use crate::coordinator::transactional::Within;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::Ending;
 use ottla_base::clock::milliseconds;
-use ottla_base::config::BrokerConfig;
-use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::{ErrorCode, PartitionId};
-use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply};
+use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply, compression};
 use ottla_decisions::metadata::{Changes, Image};
 
 const TOPIC: &str = "__consumer_offsets";
@@ -90,25 +88,5 @@ impl GroupCoordinators {
     /// Stops all coordinators; waiting requests get an error.
     pub fn stop(&self) {
         self.topic.coordinators.resign_all();
-    }
-}
-
-/// `offsets.topic.compression.codec` is a number, unlike other compression configs.
-fn compression(config: &BrokerConfig) -> Compression {
-    let id = i16::try_from(config.values().int("offsets.topic.compression.codec")).ok();
-    Compression::of(id.and_then(Codec::from_id).unwrap_or(Codec::None))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::quorum::testing::config;
-
-    #[test]
-    fn coordinator_records_use_the_configured_compression_codec() {
-        for (id, codec) in [("0", Codec::None), ("1", Codec::Gzip), ("4", Codec::Zstd)] {
-            let config = config(&[("offsets.topic.compression.codec", id)]);
-            assert_eq!(compression(&config).codec, codec);
-        }
     }
 }

@@ -259,7 +259,7 @@ impl ClassicGroup {
             // If the protocol that the group selected is still the best one, no rebalance is needed.
             ClassicGroupState::Stable => {
                 let holds = self.select_protocol() == self.protocol;
-                if holds && turn.record_if_it_fits(self.record()) {
+                if holds && turn.record_all([self.record()]).is_ok() {
                     self.replaced(turn, id, waiting, leader_before)
                 } else {
                     self.rebalance_or_complete(turn)

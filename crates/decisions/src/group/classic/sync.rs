@@ -59,7 +59,7 @@ impl ClassicGroup {
                 .map(|bytes| Bytes::copy_from_slice(bytes))
                 .unwrap_or_default();
         }
-        if !turn.record_if_it_fits(self.record()) {
+        if turn.record_all([self.record()]).is_err() {
             return self.refuse_assignment(turn);
         }
         self.enter(turn, ClassicGroupState::Stable);

@@ -364,6 +364,11 @@ fn too_large_offset_commits_are_refused_and_large_cleanups_are_split() {
     let mut driver = Driver::with(&[("message.max.bytes", "10000")]);
     assert_eq!(driver.commit_with(9, many(1_000, "g")), ErrorCode::UnknownServerError);
     assert!(driver.log.is_empty());
+    // The size after compression counts.
+    for (count, expected) in [(1_000, ErrorCode::None), (20_000, ErrorCode::UnknownServerError)] {
+        let configs = [("message.max.bytes", "10000"), ("offsets.topic.compression.codec", "1")];
+        assert_eq!(Driver::with(&configs).commit_with(9, many(count, "g")), expected);
+    }
     let wide = Driver::new().world.config;
     let narrow = std::mem::replace(&mut driver.world.config, wide);
     assert_eq!(driver.commit_with(9, many(1_000, "g")), ErrorCode::None);
