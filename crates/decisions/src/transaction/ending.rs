@@ -153,6 +153,9 @@ fn judge(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
         return Err(ErrorCode::ConcurrentTransactions);
     }
     let (now, asked) = (known.producer, end.producer);
+    if known.owes_next_id(asked) && !end.commit {
+        return Ok(EndTxnAction::Prepare);
+    }
     // Ending a transaction increases the epoch, so a repeated request is one epoch behind. If the epochs were used up,
     // it has the previous producer id instead.
     let next = asked.epoch.checked_add(1).filter(|next| *next < ProducerEpoch::MAX);

@@ -271,25 +271,13 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{Image, Replay, feature};
-    use crate::transaction::testing::Driver;
+    use crate::transaction::testing::{Driver, with_transaction_version};
     use crate::transaction::{Command, Reply, SHARED_EPOCH};
-    use ottla_schema::feature_level_record::FeatureLevelRecord;
-    use std::sync::Arc;
 
     const LOST: Fate = Fate::Ended {
         commit: false,
         epoch: 1,
     };
-
-    fn with_transaction_version(feature_level: i16) -> Arc<Image> {
-        let mut replay = Replay::new(Image::default());
-        let name = feature::TRANSACTION_VERSION.into();
-        replay
-            .apply(0, 1, &FeatureLevelRecord { name, feature_level }.into())
-            .unwrap();
-        replay.publish().0
-    }
 
     /// The coordinator's answers for two partitions.
     fn fates(driver: &mut Driver, producer: Producer) -> [Fate; 2] {

@@ -39,7 +39,8 @@ impl Transactions {
         }
         let held = begin.held.map(|held| held.epoch);
         let is_outdated = held.is_none() && self.outdated.contains(&known.producer.id);
-        let next = if is_outdated || (known.is_exhausted() && held.is_none_or(|held| held == known.producer.epoch)) {
+        let is_used_up = known.is_exhausted() && held.is_none_or(|held| held == known.producer.epoch);
+        let next = if is_outdated || is_used_up || begin.held.is_some_and(|held| known.owes_next_id(held)) {
             let Some(fresh) = begin.fresh else {
                 return Reply::NeedsProducerId;
             };

@@ -1,10 +1,11 @@
 //! Test helpers: the requests of producers to a transaction coordinator, and the markers that partitions receive.
 
-use crate::metadata::driver;
+use crate::metadata::{Image, Replay, driver, feature};
 use crate::transaction::{Begin, Command, End, Marker, MarkersWritten, Producer, Reply, Transactions};
 use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
 use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use ottla_schema::describe_transactions_response::TransactionState;
+use ottla_schema::feature_level_record::FeatureLevelRecord;
 use std::sync::Arc;
 
 pub const TIMEOUT_MS: i32 = 60_000;
@@ -126,4 +127,13 @@ impl Driver {
     pub fn state(&mut self, id: &str) -> String {
         self.describe(id).transaction_state.to_string()
     }
+}
+
+pub fn with_transaction_version(feature_level: i16) -> Arc<Image> {
+    let mut replay = Replay::new(Image::default());
+    let name = feature::TRANSACTION_VERSION.into();
+    replay
+        .apply(0, 1, &FeatureLevelRecord { name, feature_level }.into())
+        .unwrap();
+    replay.publish().0
 }

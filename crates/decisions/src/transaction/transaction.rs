@@ -87,6 +87,15 @@ impl Transaction {
         self.producer.epoch == NO_EPOCH || held.id == self.producer.id || has_succeeded
     }
 
+    /// Whether this producer's transaction has timed out in its last epoch. A timer has no new producer id to give, so the
+    /// producer gets one with its next request.
+    pub fn owes_next_id(&self, held: Producer) -> bool {
+        let is_aborted = self.version >= OWN_EPOCHS && self.state == TransactionStatus::CompleteAbort;
+        is_aborted
+            && held.id == self.producer.id
+            && (held.epoch, self.producer.epoch) == (LAST_EPOCH, ProducerEpoch::MAX)
+    }
+
     /// Whether a transaction has begun and is not complete. The transactional id must not expire meanwhile.
     pub fn is_under_way(&self) -> bool {
         self.state == TransactionStatus::Ongoing || self.state.is_prepared()
@@ -157,7 +166,11 @@ impl Transaction {
     pub fn with_next_producer(&self, id: ProducerId, remember: bool, timeout_ms: i32, now: Timestamp) -> Transaction {
         let mut next = self.idle(timeout_ms, now);
         next.producer = Producer { id, epoch: 0 };
-        next.last_epoch = if remember { self.producer.epoch } else { NO_EPOCH };
+        next.last_epoch = if remember {
+            self.producer.epoch.min(LAST_EPOCH)
+        } else {
+            NO_EPOCH
+        };
         next
     }
 

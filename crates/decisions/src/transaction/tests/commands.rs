@@ -1,5 +1,5 @@
 use crate::transaction::records::Record;
-use crate::transaction::testing::{Driver, TIMEOUT_MS};
+use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
 use crate::transaction::{Command, Fate, Filter, Producer, Reply, SHARED_EPOCH, Unended};
 use compact_str::CompactString;
 use ottla_base::machine::Written;
@@ -251,6 +251,30 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
         assert!(next.id != last.id && next.epoch == 0);
         let again = driver.begin("x", Some(last));
         assert_eq!(again.is_ok(), held, "only who said whom he was may ask again");
+    }
+}
+
+#[test]
+fn a_producer_recovers_from_a_timeout_in_its_last_epoch() {
+    for aborts in [false, true] {
+        let mut driver = Driver::new();
+        driver.world.image = with_transaction_version(2);
+        (0..LAST_EPOCH).for_each(|_| assert!(driver.begin("x", None).is_ok()));
+        let last = driver.begin("x", None).unwrap();
+        assert_eq!(driver.add("x", last, &[0], 2), ErrorCode::None);
+        driver.sleep(i64::from(TIMEOUT_MS));
+        driver.settle();
+        assert!(driver.end("x", last, COMMIT, 2).is_err());
+        let mut recover = || {
+            if aborts {
+                driver.end("x", last, ABORT, 2)
+            } else {
+                driver.begin("x", Some(last))
+            }
+        };
+        let next = recover().unwrap();
+        assert!(next.id != last.id && next.epoch == 0);
+        assert_eq!(recover(), Ok(next), "the answer was lost");
     }
 }
 
