@@ -29,6 +29,7 @@ use crate::storage::cleaned::CleanedSegment;
 use crate::storage::positioned::will_read_sequentially;
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
+use crate::storage::txn_index::AbortedTxn;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::retain;
@@ -160,7 +161,12 @@ impl Work<'_> {
         let segments = self.log.segments();
         let below = |offset: Offset| segments.partition_point(|segment| segment.base_offset < offset);
         let cleanable = &segments[..below(dirt.first_uncleanable).min(segments.len().saturating_sub(1))];
-        let map = self.map_keys(cleanable, dirt)?;
+        let (mut map, unlisted) = self.map_keys(cleanable, dirt, Vec::new())?;
+        if !unlisted.is_empty() {
+            // Otherwise their records would replace the committed ones of the same keys.
+            drop(map);
+            (map, _) = self.map_keys(cleanable, dirt, unlisted)?;
+        }
         let end = map.latest() + 1;
         // The latest records must be on disk before older ones of the same keys are removed. Otherwise a power failure
         // could destroy both. The same holds for the markers of their transactions, which may be anywhere behind them.
@@ -196,8 +202,14 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Maps each key to its latest offset, beginning at the first dirty offset. Stops when the map is full.
-    fn map_keys(&mut self, cleanable: &[Arc<Segment>], dirt: &Dirt) -> Result<OffsetMap, CleanError> {
+    /// Maps each key to its latest offset, beginning at the first dirty offset. Stops when the map is full. Also returns the aborted
+    /// transactions that are neither in the transaction indexes nor in `aborted`. Their keys are in the map.
+    fn map_keys(
+        &mut self,
+        cleanable: &[Arc<Segment>],
+        dirt: &Dirt,
+        aborted: Vec<AbortedTxn>,
+    ) -> Result<(OffsetMap, Vec<AbortedTxn>), CleanError> {
         let records = (dirt.first_uncleanable - dirt.first_dirty).max(0) as u64;
         let mut map = OffsetMap::new(self.limits.map_bytes, self.limits.load_factor, records);
         let mut transactions = Transactions::default();
@@ -205,6 +217,7 @@ impl Work<'_> {
             self.log
                 .aborted_transactions(dirt.first_dirty, dirt.first_uncleanable)?,
         );
+        transactions.expect(aborted);
         map.set_latest(dirt.first_dirty - 1);
         let first = segment_of(cleanable, dirt.first_dirty);
         let mut full = false;
@@ -226,7 +239,8 @@ impl Work<'_> {
                 .map_or(dirt.first_uncleanable, |next| next.base_offset);
             map.set_latest(next - 1);
         }
-        Ok(map)
+        transactions.unlisted.retain(|txn| txn.last_offset >= dirt.first_dirty);
+        Ok((map, transactions.unlisted))
     }
 
     /// Writes one new segment with what is kept of these segments, and replaces them with it.

@@ -16,6 +16,8 @@ pub struct Transactions {
     aborted: HashMap<ProducerId, Aborted>,
     /// Aborted transactions that begin after the current position.
     ahead: BTreeMap<(Offset, ProducerId), AbortedTxn>,
+    /// Aborted transactions that were passed without having been announced.
+    pub unlisted: Vec<AbortedTxn>,
 }
 
 struct Aborted {
@@ -99,16 +101,18 @@ impl Transactions {
     /// open forever.
     fn unlisted(&mut self, header: &BatchHeader) -> Control {
         let first_offset = self.committed.remove(&header.producer_id);
+        let aborted = first_offset.map(|first_offset| AbortedTxn {
+            producer_id: header.producer_id,
+            first_offset,
+            last_offset: header.base_offset,
+            // The lowest possible value. With a higher one, readers could stop searching for aborted transactions
+            // too early.
+            last_stable_offset: first_offset,
+        });
+        self.unlisted.extend(aborted);
         Control {
-            idle: first_offset.is_none(),
-            aborted: first_offset.map(|first_offset| AbortedTxn {
-                producer_id: header.producer_id,
-                first_offset,
-                last_offset: header.base_offset,
-                // The lowest possible value. With a higher one, readers could stop searching for aborted transactions
-                // too early.
-                last_stable_offset: first_offset,
-            }),
+            idle: aborted.is_none(),
+            aborted,
         }
     }
 }

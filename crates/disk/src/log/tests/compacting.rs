@@ -277,6 +277,21 @@ fn compaction_keeps_the_last_batch_of_a_producer_even_without_records() {
 }
 
 #[test]
+fn an_aborted_record_does_not_replace_a_committed_one_even_if_the_index_has_lost_its_transaction() {
+    let world = compacted();
+    world.put("a", Some("good"));
+    world.append(&record(spec(5, 0, true), "a", Some("aborted"))).unwrap();
+    let abort = marker(5, 0, false);
+    world.log.append(&abort, &How::coordinator(0), world.now).unwrap();
+    world.put("z", Some("1"));
+    for segment in world.log.segments().iter() {
+        segment.txn_index.rewrite(&[]).unwrap();
+    }
+    world.roll_and_clean();
+    assert_eq!(world.records()[0], (0, Some("a".into()), Some("good".into())));
+}
+
+#[test]
 fn compaction_removes_aborted_records_at_once_and_their_marker_later() {
     let mut world = compacted();
     let end = |commit| {
