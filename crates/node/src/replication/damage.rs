@@ -20,6 +20,8 @@ use tracing::warn;
 
 /// How many bytes are read at a time to check that a range can be read.
 const PIECE: usize = 64 << 10;
+/// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
+const MOST_CHECKED: u32 = 8 << 20;
 
 /// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each other's
 /// note; a reader that is stuck will ask again.
@@ -73,7 +75,7 @@ impl Partition {
         is_repeated
             && self.has_followers_in_sync()
             && self.brokers.may_check(range.length)
-            && may_take_long(|| is_unreadable(range) || is_damaged(log, offset))
+            && may_take_long(|| is_unreadable(range) || is_damaged(log, offset, range.length))
     }
 
     /// Whether this broker leads, and complete replicas may still join the ISR.
@@ -126,20 +128,21 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-/// Whether the batch at this offset has a wrong checksum, or a leader epoch that is yet to come. No checksum covers that field.
-fn is_damaged(log: &Log, offset: Offset) -> bool {
-    let slice = log.read(offset, 1, true, log.end_offset()).ok();
+/// Whether a batch in these bytes has a wrong checksum, or a leader epoch that is yet to come. No checksum covers that field.
+/// Java's consumer fails in the middle of a response, so the damaged batch need not be the first one.
+fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
+    let slice = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()).ok();
     let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
     let is_too_new = |epoch| log.latest_epoch().is_some_and(|latest| epoch > latest);
-    batches(&bytes)
-        .next()
-        .is_some_and(|batch| !batch.is_intact() || is_too_new(batch.header.leader_epoch))
+    batches(&bytes).any(|batch| !batch.is_intact() || is_too_new(batch.header.leader_epoch))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use ottla_base::clock::ManualClock;
+    use ottla_base::record::build::{BatchBuilder, BatchSpec};
+    use ottla_base::record::compress::Compression;
     use ottla_base::system::Scratch;
     use ottla_base::types::Uuid;
     use ottla_decisions::metadata;
@@ -166,6 +169,25 @@ mod tests {
             fetched.repeats(300)
         });
         assert_eq!(Vec::from_iter(rounds), [false, true, true]);
+    }
+
+    #[test]
+    fn a_wrong_checksum_is_found_anywhere_in_a_response() {
+        let (_folder, partition) = partition();
+        let log = partition.log();
+        for base_offset in 0..3 {
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset,
+                ..BatchSpec::default()
+            });
+            batch.push(0, None, Some(b"value"), &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        }
+        assert!(!is_damaged(&log, 0, 1_000));
+        let path = log.path().join("00000000000000000000.log");
+        let file = std::fs::File::options().write(true).open(path).unwrap();
+        file.write_all_at(b"?", log.size() - 2).unwrap();
+        assert!(is_damaged(&log, 0, 1_000));
     }
 
     #[test]
