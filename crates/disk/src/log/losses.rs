@@ -49,7 +49,9 @@ fn write(dir: &Path, lost: &BTreeSet<(Uuid, PartitionId)>) -> io::Result<()> {
 pub fn settle(dir: &Path, settled: &[(Uuid, PartitionId)]) -> io::Result<()> {
     let mut lost = read(dir)?;
     let known = lost.len();
-    lost.retain(|replica| !settled.contains(replica));
+    for replica in settled {
+        lost.remove(replica);
+    }
     if lost.len() == known {
         return Ok(());
     }

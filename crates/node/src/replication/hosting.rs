@@ -307,21 +307,19 @@ impl Hosting {
 
     /// Checks for each replica that lacks records whether it may be elected again.
     pub fn follow_losses(&self, image: &Image) {
-        for (topic_id, index) in self.brokers.placements.lacking() {
-            if let Some(topic) = image.topic_by_id(topic_id)
-                && let Some(known) = topic.partition(index)
-            {
-                self.follow_loss(image, topic, known);
-            }
-        }
+        let mut settled = self.brokers.placements.lacking();
+        settled.retain(|replica| self.follow_loss(image, *replica));
+        self.settle_losses(&settled);
     }
 
-    /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile.
-    fn follow_loss(&self, image: &Image, topic: &Topic, known: &metadata::Partition) {
-        let replica = (topic.id, known.index);
+    /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile. Returns `true` in the latter case.
+    fn follow_loss(&self, image: &Image, replica: (Uuid, PartitionId)) -> bool {
         if !self.brokers.placements.lacks(&replica) {
-            return;
+            return false;
         }
+        let Some((topic, known)) = image.topic_by_id(replica.0).zip(image.partition(replica.0, replica.1)) else {
+            return false;
+        };
         let is_active = |broker| image.broker(broker).map(|broker| broker.is_active());
         let hosted = self.dirs.hosted(&topic.name, known.index);
         // A log that is about to move counts as being in its new log dir, once the controller has that on record.
@@ -337,16 +335,11 @@ impl Hosting {
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
         });
-        if self
-            .brokers
-            .placements
-            .follow(topic.id, known, image.offset, own, is_active)
-        {
-            self.settle_losses(&[replica]);
-        }
+        let placements = &self.brokers.placements;
+        placements.follow(topic.id, known, image.offset, own, is_active)
     }
 
-    /// Removes replicas from the list of losses on the disk (`.ottla_lost`).
+    /// Removes replicas from the list of losses on the disk (`.ottla_lost`). Each call writes the whole list.
     fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) {
         if let Err(error) = self.dirs.settle_losses(settled) {
             warn!("After the next start, replicas count as incomplete that are complete: {error}");
@@ -400,15 +393,16 @@ impl Hosting {
             self.brokers.follow(image);
         }
         let mut settings = SettingsOf::new(image, broker);
-        let mut to_make = false;
+        let (mut to_make, mut settled) = (false, Vec::new());
         for (id, index) in &changes.partitions {
             if let Some(topic) = image.topic_by_id(*id) {
                 to_make |= self.apply_partition(topic, *index, &mut settings, now);
-                if let Some(known) = topic.partition(*index) {
-                    self.follow_loss(image, topic, known);
+                if self.follow_loss(image, (*id, *index)) {
+                    settled.push((*id, *index));
                 }
             }
         }
+        self.settle_losses(&settled);
         if !changes.brokers.is_empty() {
             self.follow_losses(image);
         }
@@ -463,7 +457,8 @@ impl Hosting {
     }
 
     /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its copy.
-    /// That happens if a move fails, or the replica becomes complete again, while a report is on the way.
+    /// That happens if a move fails, or the replica becomes complete again, while a report is on the way. It has none on record
+    /// if the replica was removed and added again, and this broker has learned of both at once.
     fn correct_dir(&self, topic: &Topic, known: &metadata::Partition) {
         let Some(on_record) = known.directory_of(self.node_id) else {
             return;
@@ -471,7 +466,7 @@ impl Hosting {
         let is_own = self.dirs.dirs().iter().any(|dir| dir.id() == Some(on_record));
         let hosted = self.dirs.hosted(&topic.name, known.index);
         let is_lost_no_more = on_record == directory::LOST && !self.brokers.placements.lacks(&(topic.id, known.index));
-        if (is_own || is_lost_no_more)
+        if (is_own || is_lost_no_more || on_record == directory::UNASSIGNED)
             && hosted.is_some_and(|hosted| hosted.dir.id() != Some(on_record))
             && self.dirs.target_of(&topic.name, known.index) != Some(on_record)
         {

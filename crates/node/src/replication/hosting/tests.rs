@@ -190,11 +190,13 @@ async fn a_log_loses_a_config_that_was_removed_while_its_broker_started() {
 }
 
 #[tokio::test]
-async fn a_late_report_of_a_loss_is_corrected() {
-    let folder = Scratch::make().unwrap();
-    let broker = Broker::start(&folder, &[("one", ONE)], ONE);
-    assert_eq!(broker.placed().await, []);
-    assert_eq!(after(&broker, directory::LOST, vec![OTHER]).await, [ONE]);
+async fn a_late_report_of_a_loss_and_a_log_dir_that_the_controller_has_forgotten_are_corrected() {
+    for on_record in [directory::LOST, directory::UNASSIGNED] {
+        let folder = Scratch::make().unwrap();
+        let broker = Broker::start(&folder, &[("one", ONE)], ONE);
+        assert_eq!(broker.placed().await, []);
+        assert_eq!(after(&broker, on_record, vec![OTHER]).await, [ONE]);
+    }
 }
 
 #[tokio::test]
