@@ -24,6 +24,9 @@ use tokio::time::{sleep, timeout};
 
 /// For this long, an operation is repeated if its coordinator is loading or moving.
 const RETRY_FOR: Duration = Duration::from_secs(10);
+/// The same for writes. If one fails, all consumers of the share partition lose their records, so it must outlast the session of a
+/// broker that hangs, and one more attempt.
+const RETRY_WRITES_FOR: Duration = Duration::from_secs(25);
 /// The first pause between two attempts. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -84,7 +87,9 @@ impl StateClient {
         key: &ShareKey,
         operation: StateOperation,
     ) -> Result<ShareState, ShareError> {
-        let (until, mut pause) = (began + RETRY_FOR, FIRST_PAUSE);
+        let is_write = matches!(operation, StateOperation::Write(_));
+        let until = began + if is_write { RETRY_WRITES_FOR } else { RETRY_FOR };
+        let mut pause = FIRST_PAUSE;
         if Instant::now() > until + RETRY_FOR {
             return Err(ErrorCode::RequestTimedOut.into());
         }
