@@ -121,21 +121,25 @@ fn an_interrupted_console_consumer_commits_its_offsets() {
 }
 
 #[test]
-fn a_consumer_with_closed_output_reports_it_once() {
+fn a_consumer_with_closed_output_reports_it_once_and_commits_nothing_that_it_has_not_written() {
     let folder = TestFolder::make();
-    let broker = Start::on(folder.path()).start();
+    let start = Start::on(folder.path()).set("offsets.topic.replication.factor", "1");
+    let broker = start.set("group.initial.rebalance.delay.ms", "0").start();
     let mut producer = tool("console-producer", broker.port, &[]).spawn().unwrap();
     // More than fits into a pipe.
     let lines = "line\n".repeat(100_000);
     producer.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
     assert!(producer.wait().unwrap().success());
-    let all = ["--partition", "0", "--offset", "earliest"];
-    let mut consumer = tool("console-consumer", broker.port, &all).spawn().unwrap();
+    let member = ["--group", "g", "--from-beginning"];
+    let mut consumer = tool("console-consumer", broker.port, &member).spawn().unwrap();
     drop(consumer.stdout.take());
     let ended = consumer.wait_with_output().unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
     assert!(ended.status.success(), "{said}");
     assert_eq!(said.matches("Unable to write to standard out").count(), 1, "{said}");
+    let rest = [&member[..], &["--max-messages", "100000", "--timeout-ms", "20000"]].concat();
+    let again = tool("console-consumer", broker.port, &rest).output().unwrap();
+    assert_eq!(again.stdout.len(), lines.len());
     broker.stop();
 }
 

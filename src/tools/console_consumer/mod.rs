@@ -64,6 +64,9 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     begun.map_err(|failure| unknown(failure.to_string()))?;
     printing.on_error = options.has("skip-message-on-error").then_some("skipping");
     let signal = printing.run(&mut consumer).await;
+    if printing.is_output_closed {
+        consumer.undo_poll();
+    }
     consumer.close().await;
     complain(processed(printing.count));
     printing.finish(signal)

@@ -201,5 +201,8 @@ pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, Failure
 pub fn pattern(text: &str) -> Result<Regex, Ended> {
     let text = text.trim().replace(',', "|").replace(' ', "");
     let text = text.trim_matches(['"', '\'']);
-    Regex::new(&format!("^(?:{text})$")).map_err(|_| Ended::failed(format!("{text} is an invalid regex.")))
+    // Checked alone first, because a stray bracket would escape the anchors.
+    Regex::new(text)
+        .and_then(|_| Regex::new(&format!("^(?:{text})$")))
+        .map_err(|_| Ended::failed(format!("{text} is an invalid regex.")))
 }

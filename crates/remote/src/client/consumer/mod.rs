@@ -133,6 +133,8 @@ pub struct Consumer {
     stale: bool,
     /// Time of the last automatic commit, whether or not it succeeded.
     committed: Instant,
+    /// Where the records of the latest `poll` began.
+    polled_from: Option<Position>,
     /// Rebalance events that the caller has not read yet, with their times.
     pub changes: Vec<(Timestamp, AssignmentChange)>,
 }
@@ -156,6 +158,7 @@ impl Consumer {
             learned: None,
             stale: true,
             committed: Instant::now(),
+            polled_from: None,
             changes: Vec::new(),
             settings,
         }
@@ -234,6 +237,13 @@ impl Consumer {
         }
     }
 
+    /// Goes back to before the records of the latest `poll`, because they could not be processed. They are not committed then.
+    pub fn undo_poll(&mut self) {
+        if let Some(from) = self.polled_from.take() {
+            self.seek(&from.topic, from.partition, from.offset);
+        }
+    }
+
     /// Passes records to `visit` until it returns `false` or all records of one response are read. Returns the number
     /// of records, which is 0 if none arrived in time.
     pub async fn poll(
@@ -280,6 +290,11 @@ impl Consumer {
         else {
             return Ok(0);
         };
+        self.polled_from = Some(Position {
+            topic: chunk.topic.clone(),
+            partition: chunk.partition,
+            offset: position,
+        });
         let ReadProgress { position, seen, is_all } = chunk.read(position, visit)?;
         partition.position = Some(position);
         if !is_all {

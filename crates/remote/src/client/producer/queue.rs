@@ -277,6 +277,10 @@ impl Queue {
         self.paused = self.paused.max(Some(from));
         let place = self.waiting.partition_point(|other| other.order < batch.order);
         self.waiting.insert(place, batch);
+        // No broker can have stored a batch after one that it has not stored. If these kept their numbers, the producer would
+        // wait for them before it gets a new id, and they would wait for the batch that needs the new id.
+        let later = self.waiting.iter_mut().skip_while(|batch| batch.is_numbered());
+        later.for_each(Batch::forget_number);
     }
 
     /// Whether no earlier batch has to be sent again.
@@ -359,17 +363,20 @@ mod tests {
 
     #[test]
     fn unwritten_batches_get_new_sequence_numbers_after_a_lost_batch() {
-        let mut queue = queue(&[10, 11]);
+        let mut queue = queue(&[10, 11, 12]);
         // The first batch is lost for good, so the sequence number of the second one is wrong.
         drop(take(&mut queue).unwrap());
         queue.in_flight -= 1;
         let mut second = take(&mut queue).unwrap();
         assert_eq!((sent(&mut second), queue.numbered()), ((11, 1), 1));
+        let third = take(&mut queue).unwrap();
         second.forget_number();
         queue.again(second, Instant::now());
+        queue.again(third, Instant::now());
         assert_eq!(queue.numbered(), 0);
         queue.renumber();
         assert_eq!(sent(&mut take(&mut queue).unwrap()), (11, 0));
+        assert_eq!(sent(&mut take(&mut queue).unwrap()), (12, 1));
     }
 
     #[test]
