@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::cluster::brokers;
 use crate::history::History;
-use crate::topics::{ALL, INTERNAL, NUMBERS, Partition};
+use crate::topics::{ALL, INTERNAL, NUMBERS, Partition, Topic};
 use ottla_base::system::simulated::chance;
 use ottla_schema::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -30,8 +30,13 @@ pub struct Admin {
 
 impl Admin {
     pub fn new(history: Arc<History>) -> Admin {
+        Admin::of(&NUMBERS, history)
+    }
+
+    /// An administrator that deletes the records of this topic.
+    pub fn of(topic: &Topic, history: Arc<History>) -> Admin {
         Admin {
-            client: Client::new("admin", NUMBERS.name),
+            client: Client::new("admin", topic.name),
             history,
             others: Vec::new(),
         }
@@ -79,11 +84,11 @@ impl Admin {
     }
 
     /// Returns whether the deletion was acknowledged.
-    async fn try_to_delete(&mut self, partition: Partition, offset: i64) -> bool {
+    pub async fn try_to_delete(&mut self, partition: Partition, offset: i64) -> bool {
         self.history.delete_below(partition, offset);
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
-                name: NUMBERS.name.into(),
+                name: partition.topic.name.into(),
                 partitions: vec![DeleteRecordsPartition {
                     partition_index: partition.index,
                     offset,

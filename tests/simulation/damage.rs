@@ -10,6 +10,7 @@ use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk};
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -267,6 +268,13 @@ pub fn append_torn_batch(folder: &Path) -> io::Result<()> {
 pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
     let mut flushed = disk::flushed_files(folder)?.into_iter();
     flushed.try_for_each(|(name, content)| fs::write(folder.join(name), content))
+}
+
+/// Gives the small files of a partition their flushed content. Those that were replaced without a flush become empty.
+pub fn empty_unflushed_side_files(folder: &Path) -> io::Result<()> {
+    let mut flushed = disk::flushed_files(folder)?;
+    let mut names = [".ottla_start", "leader-epoch-checkpoint"].into_iter();
+    names.try_for_each(|name| fs::write(folder.join(name), flushed.remove(OsStr::new(name)).unwrap_or_default()))
 }
 
 /// The `.log` file of the segment with this number, counted from 0.

@@ -15,7 +15,7 @@ use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
-use crate::stories::{Layout, Story};
+use crate::stories::{Layout, OUTAGE, Story};
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
@@ -102,6 +102,9 @@ static PANICKED: AtomicBool = AtomicBool::new(false);
 
 pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     chance::begin(seed);
+    let name = story.map_or_else(|| format!("seed {seed}"), |story| story.name.to_owned());
+    let is_outage = seed % 10 == 7 && Focus::of_this_run() == Focus::Partitions;
+    let story = story.or(is_outage.then_some(&OUTAGE));
     let layout = story.map_or_else(|| layout_of(seed), |story| story.layout);
     layout.shape.choose();
     log_dirs::choose(layout.log_dirs);
@@ -137,7 +140,6 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         (line, wrong, history.faults())
     });
     // The process exits now and takes the rest of the cluster with it.
-    let name = story.map_or_else(|| format!("seed {seed}"), |story| story.name.to_owned());
     println!("{name}: {line}");
     wrong.iter().take(MOST).for_each(|wrong| println!("  {wrong}"));
     if wrong.len() > MOST {

@@ -4,7 +4,10 @@
 mod controllers;
 mod coordinators;
 mod holes;
+mod outage;
 mod partitions;
+
+pub use outage::OUTAGE;
 
 use crate::admins::Admin;
 use crate::again;
@@ -66,9 +69,15 @@ const fn story(name: &'static str, layout: Layout, tell: Script) -> Story {
 }
 
 pub fn all() -> impl Iterator<Item = &'static Story> {
-    [partitions::ALL, holes::ALL, coordinators::ALL, controllers::ALL]
-        .into_iter()
-        .flatten()
+    [
+        partitions::ALL,
+        holes::ALL,
+        coordinators::ALL,
+        controllers::ALL,
+        &[OUTAGE],
+    ]
+    .into_iter()
+    .flatten()
 }
 
 pub fn named(name: &str) -> Option<&'static Story> {

@@ -6,8 +6,8 @@ use crate::again::Recreator;
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
-    Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_unflushed_changes,
-    segments, take_copy,
+    Damage, FIRST_SEGMENT, PAGE, append_torn_batch, empty_unflushed_side_files, lose_changed_page,
+    lose_page_within_tail, lose_unflushed_changes, segments, take_copy,
 };
 use crate::log_dirs;
 use crate::movers::Mover;
@@ -15,7 +15,7 @@ use crate::readers::read_past_damage;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
 use crate::topics;
-use crate::topics::{LATEST, NUMBERS, PARTS};
+use crate::topics::{BRIEF, LATEST, NUMBERS, PARTS};
 use ottla_base::system::simulated::{chance, disk, net};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -100,6 +100,9 @@ pub const ALL: &[Story] = &[
     story("flipped-epoch", CLUSTER, |stage| Box::pin(flipped_epoch(stage))),
     story("start-above-leader", CLUSTER, |stage| {
         Box::pin(start_above_leader(stage))
+    }),
+    story("retention-and-power-failure", CLUSTER, |stage| {
+        Box::pin(retention_and_power_failure(stage))
     }),
     story("moves-with-one-replica", CLUSTER, |stage| {
         Box::pin(moves_with_one_replica(stage))
@@ -615,5 +618,26 @@ async fn moves_with_one_replica(stage: &Stage) {
         tokio::join!(stage.write(partition, 30), disturb);
     }
     stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+/// All brokers lose power soon after retention has deleted all records. They must not take these for lost, and use their offsets again.
+async fn retention_and_power_failure(stage: &Stage) {
+    let partition = BRIEF.partition(0);
+    stage.write(partition, 5).await;
+    // Longer than `log.initial.task.delay.ms`.
+    sleep(Duration::from_secs(40)).await;
+    for broker in [1, 2, 3] {
+        stage.cluster.kill(broker).await;
+        let folder = stage.cluster.folder(broker).join(partition.to_string());
+        if folder.join(FIRST_SEGMENT).exists() {
+            return stage.history.wrong("retention has deleted nothing");
+        }
+        empty_unflushed_side_files(&folder).expect("the folder of a partition");
+        disk::note_loss(broker);
+        sleep(Duration::from_secs(5)).await;
+    }
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.write(partition, 1).await;
     stage.judge(partition).await;
 }

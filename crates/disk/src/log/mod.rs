@@ -38,6 +38,7 @@ mod retention;
 mod segment_list;
 pub(crate) mod settings;
 mod spares;
+mod start;
 mod table;
 mod tail;
 #[cfg(test)]

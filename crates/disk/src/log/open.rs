@@ -16,9 +16,10 @@ use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, keep_start, segment_of};
+use crate::log::replica::{Beginning, Log, LogLocation, segment_of};
 use crate::log::segment_list::SegmentList;
 use crate::log::settings::LogSettings;
+use crate::log::start;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
@@ -87,6 +88,11 @@ impl OpenHow {
     fn lost_power(&self) -> bool {
         !self.clean && self.extent_at_stop.is_none()
     }
+
+    /// Whether Kafka has shut down cleanly here, so that our own files may be outdated.
+    fn is_from_kafka(&self) -> bool {
+        self.clean && self.extent_at_stop.is_none()
+    }
 }
 
 impl Log {
@@ -105,6 +111,7 @@ impl Log {
             doubtful: None,
             may_have_holes: false,
             epochs_are_new: false,
+            flushed_to: how.recovery_point,
             was_unchecked: inventory.is_unchecked,
             listed: if inventory.has_segment_list {
                 segment_list::read(&folder)?
@@ -113,8 +120,8 @@ impl Log {
             },
         };
         opening.note_strange(&inventory);
-        opening.confirm_log_start(&inventory)?;
-        // As in an open log. Otherwise old damage among deleted records would end a log that has lost its recovery point.
+        opening.find_log_start(&inventory)?;
+        // Otherwise old damage among deleted records would end a log that has lost its recovery point.
         opening.how.recovery_point = opening.how.recovery_point.max(opening.how.log_start);
         opening.recall_doubt()?;
         opening.identity(inventory.segments.is_empty())?;
@@ -146,6 +153,8 @@ struct Opening<'a> {
     may_have_holes: bool,
     /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
     epochs_are_new: bool,
+    /// The recovery point of the checkpoint. That in `how` is raised to the log start offset.
+    flushed_to: Offset,
     /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
     was_unchecked: bool,
     /// The segments that the log had when it was last compacted; `None` if that is unknown.
@@ -166,21 +175,22 @@ impl Opening<'_> {
         }
     }
 
-    /// Ignores the checkpoint's log start offset if both files in the folder that store it have a lower one. A wrong
-    /// number would make all replicas delete records. After a power failure, these files may be outdated instead.
-    fn confirm_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
-        let claimed = self.how.log_start;
-        if claimed == 0 || self.how.extent_at_stop.is_none() {
+    /// Takes the higher of the log start offsets in the checkpoint and in the folder. A wrong number would make all replicas delete
+    /// records, so the start of the first leader epoch has to confirm it where that is possible.
+    fn find_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
+        let (claimed, stored) = (self.how.log_start, start::read(self.folder)?);
+        if claimed == stored {
             return Ok(());
         }
-        let stored = self.read_offset(folder::START)?.flatten().unwrap_or(0);
-        if stored >= claimed {
-            return Ok(());
-        }
-        let by_epochs = self
-            .stored_epochs(inventory)?
-            .and_then(|entries| Some(entries.first()?.start));
-        if by_epochs.is_some_and(|start| start < claimed) {
+        let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
+        let first_epoch = epochs.first().map(|first| first.start);
+        if stored > claimed {
+            // Kafka does not update the file in the folder, and may have lowered the start.
+            if !self.how.is_from_kafka() || first_epoch >= Some(stored) {
+                self.how.log_start = stored;
+            }
+        } else if self.how.extent_at_stop.is_some() && first_epoch.is_some_and(|start| start < claimed) {
+            // After a power failure, both files in the folder may be outdated instead.
             self.warn(format!(
                 "the log start offset {claimed} of the checkpoint is wrong and is ignored"
             ));
@@ -222,10 +232,8 @@ impl Opening<'_> {
         self.look_for_missing_segments(&inventory, &epochs)?;
         self.look_for_listed_segments(&inventory)?;
         let mut segments = self.segments(&inventory)?;
-        if let Some(start) = self.start_by_epochs(&segments, &epochs)?
-            && self.read_offset(folder::START)?.flatten() < Some(start)
-        {
-            // If Kafka loses this file, it begins a new one at the log end. That must not pass for DeleteRecords.
+        if self.begin_too_late(&epochs, &segments)? {
+            // If Kafka loses this file, it begins a new one at the log end.
             self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
             (epochs, self.epochs_are_new) = (Epochs::default(), true);
         }
@@ -348,11 +356,7 @@ impl Opening<'_> {
         // Deleting the first segments always moves the start of the first epoch beforehand, so a later first segment
         // means a loss.
         let begins = epochs.entries().first().map_or(0, |first| first.start);
-        let mut lacks_beginning = first.is_none_or(|first| first > begins.max(self.how.log_start));
-        // A log without records has no epochs, and a power failure may have taken their file.
-        if lacks_beginning && first.is_some() {
-            lacks_beginning = self.read_offset(folder::START)?.flatten() != first;
-        }
+        let lacks_beginning = first.is_none_or(|first| first > begins.max(self.how.log_start));
         let missing = if lacks_beginning {
             Some(self.how.log_start)
         } else {
@@ -367,13 +371,11 @@ impl Opening<'_> {
 
     /// Marks a compacted log as doubtful if it lacks a segment of its list.
     fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
-        // After a clean shutdown of Kafka, the list may be outdated.
-        let is_from_kafka = self.how.clean && self.how.extent_at_stop.is_none();
-        if !self.how.replicated || is_from_kafka || self.listed.is_none() || !self.settings.batches.compacted {
+        if !self.how.replicated || self.how.is_from_kafka() || self.listed.is_none() || !self.settings.batches.compacted
+        {
             return Ok(());
         }
-        let start = self.read_offset(folder::START)?.flatten().unwrap_or(0);
-        let flushed = start.max(self.how.log_start)..self.how.recovery_point;
+        let flushed = self.how.log_start..self.how.recovery_point;
         let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
         if let Some(missing) = self.listed.iter().flat_map(SegmentList::keys).copied().find(is_missing) {
             self.warn(format!("segment {missing} is missing"));
@@ -401,8 +403,7 @@ impl Opening<'_> {
         mut producers: Producers,
     ) -> io::Result<Beginning> {
         let base = segments.first().map_or(0, |first| first.base_offset);
-        let by_epochs = self.start_by_epochs(&segments, &epochs)?;
-        let log_start = by_epochs.unwrap_or(base.max(self.how.log_start));
+        let log_start = base.max(self.how.log_start);
         if log_start > end_offset {
             // The log start offset is only moved past records that were deleted on purpose, so the remaining ones can
             // go.
@@ -414,11 +415,15 @@ impl Opening<'_> {
             end_offset = log_start;
             producers = Producers::default();
         }
-        // An empty log has no leader epochs that tell its start.
-        let is_empty_on_purpose = log_start == end_offset && self.doubtful.is_none();
-        if (log_start > base || is_empty_on_purpose) && self.read_offset(folder::START)?.flatten() < Some(log_start) {
-            // A power failure has lost the file, or Kafka has moved the start. `confirm_log_start` relies on it.
-            keep_start(self.folder, log_start)?;
+        // A doubtful log may begin at its first segment only because it has lost earlier ones.
+        let on_purpose = if self.doubtful.is_none() {
+            log_start
+        } else {
+            self.how.log_start
+        };
+        if start::read(self.folder)? != on_purpose {
+            // A power failure has lost the file, or Kafka has moved the start.
+            start::keep(self.folder, on_purpose)?;
         }
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
@@ -430,7 +435,7 @@ impl Opening<'_> {
             end_offset,
             log_start,
             high_watermark,
-            recovery_point: self.how.recovery_point.clamp(log_start, end_offset),
+            recovery_point: self.flushed_to.min(end_offset),
             epochs,
             producers,
             last_snapshot,
@@ -441,17 +446,11 @@ impl Opening<'_> {
         })
     }
 
-    /// The start of the first leader epoch, if DeleteRecords has moved it beyond the checkpoint of log start offsets.
-    ///
-    /// It means nothing in two cases. If no record lies before it, it is only the first record that compaction has
-    /// left. If the epochs were rebuilt, it is only the first batch that can still be read.
-    fn start_by_epochs(&self, segments: &[Arc<Segment>], epochs: &Epochs) -> io::Result<Option<Offset>> {
+    /// Whether the log has records before its first leader epoch that were not deleted.
+    fn begin_too_late(&self, epochs: &Epochs, segments: &[Arc<Segment>]) -> io::Result<bool> {
         let base = segments.first().map_or(0, |first| first.base_offset);
         let start = epochs.entries().first().map_or(0, |entry| entry.start);
-        if self.epochs_are_new || start <= base.max(self.how.log_start) {
-            return Ok(None);
-        }
-        Ok(first_offset(segments)?.filter(|first| *first < start).map(|_| start))
+        Ok(start > base.max(self.how.log_start) && first_offset(segments)?.is_some_and(|first| first < start))
     }
 
     /// Whether a transaction may be open only because its marker was lost. This is stored until the transactions were
@@ -700,8 +699,12 @@ impl Opening<'_> {
     /// offset.
     fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
         let mut recovery_point = self.how.recovery_point;
-        let scanned = recover::scan_all(segments, first, recovery_point, self.settings, replay)?;
-        if recovery_point == self.how.log_start {
+        let flushed = recover::Flushed {
+            recovery_point,
+            log_start: self.how.log_start,
+        };
+        let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
+        if flushed.may_end_earlier() {
             // The deleted records may never have been flushed, so the files may end before the log begins.
             recovery_point = recovery_point.min(scanned.end());
         }

@@ -35,11 +35,29 @@ pub struct Replay {
     now: Timestamp,
 }
 
+/// How far a log was flushed.
+#[derive(Clone, Copy)]
+pub struct Flushed {
+    pub recovery_point: Offset,
+    pub log_start: Offset,
+}
+
+impl Flushed {
+    /// Whether deleted records may be unflushed, too. A lower recovery point counts as the log start offset.
+    pub fn may_end_earlier(self) -> bool {
+        self.recovery_point == self.log_start
+    }
+
+    /// Whether this damage has taken only unflushed records, apart from deleted ones.
+    fn excludes(self, damage: &Damage) -> bool {
+        damage.first_offset >= self.recovery_point || (self.may_end_earlier() && damage.next_offset > self.log_start)
+    }
+}
+
 /// Whether the log ends before this damage. That is so if a page is missing that was never flushed: what follows it was
 /// not flushed either.
-fn ends_before(segment: &Segment, damage: &Damage, recovery_point: Offset) -> io::Result<bool> {
-    let unflushed = damage.first_offset >= recovery_point;
-    Ok(unflushed && lacks_a_page(&*segment.file()?, damage.from, damage.to)?)
+fn ends_before(segment: &Segment, damage: &Damage, flushed: Flushed) -> io::Result<bool> {
+    Ok(flushed.excludes(damage) && lacks_a_page(&*segment.file()?, damage.from, damage.to, damage.first_offset)?)
 }
 
 /// Whether the file of a closed segment ends in the middle of its last batch, or has only zeros from there on. That
@@ -260,7 +278,7 @@ pub fn settle_all(
 pub fn scan_all(
     segments: &[Arc<Segment>],
     first: usize,
-    recovery_point: Offset,
+    flushed: Flushed,
     settings: &LogSettings,
     replay: &mut Replay,
 ) -> io::Result<Outcomes> {
@@ -270,13 +288,14 @@ pub fn scan_all(
             // Writes a producer snapshot for each segment, because the next recovery may begin at any of them.
             producer_snapshot::write(&segment.snapshot_path(), &replay.producers.to_snapshot())?;
         }
-        let mut outcome = scan(segment, recovery_point, settings, replay)?;
+        let mut outcome = scan(segment, flushed, settings, replay)?;
         if let Some(next) = segments.get(index + 1)
             && outcome.is_torn()
             && outcome.next_offset < next.base_offset
         {
-            outcome.ends_log |= ends_before(segment, &outcome.rest(next.base_offset), recovery_point)?
-                || (outcome.next_offset >= recovery_point && ends_within_a_batch(segment, &outcome)?);
+            let rest = outcome.rest(next.base_offset);
+            outcome.ends_log |= ends_before(segment, &rest, flushed)?
+                || (flushed.excludes(&rest) && ends_within_a_batch(segment, &outcome)?);
         }
         let ends_log = outcome.ends_log;
         outcomes.push(outcome);
@@ -298,7 +317,7 @@ fn drop_from(segments: &mut Vec<Arc<Segment>>, first: usize) -> io::Result<u64> 
 }
 
 /// Verifies every batch of one segment, and feeds the good ones to `replay` and to new indexes. Changes no file.
-fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, replay: &mut Replay) -> io::Result<Outcome> {
+fn scan(segment: &Segment, flushed: Flushed, settings: &LogSettings, replay: &mut Replay) -> io::Result<Outcome> {
     let file = segment.file()?;
     let length = file.metadata()?.len();
     will_read_sequentially(&file);
@@ -323,7 +342,7 @@ fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, repla
                 let agreed = pending
                     .replace((position, header))
                     .filter(|(_, before)| before.agrees_with(&header));
-                outcome.take(segment, agreed, recovery_point, replay)?;
+                outcome.take(segment, agreed, flushed, replay)?;
             }
             Scanned::End => break,
             Scanned::Batch { position, .. } | Scanned::Broken { position } => {
@@ -341,12 +360,12 @@ fn scan(segment: &Segment, recovery_point: Offset, settings: &LogSettings, repla
                 let agreed = pending
                     .take()
                     .filter(|(_, last)| next.is_some_and(|next| last.agrees_with(&next)));
-                outcome.take(segment, agreed, recovery_point, replay)?;
+                outcome.take(segment, agreed, flushed, replay)?;
             }
         }
     }
     if !outcome.ends_log {
-        outcome.take(segment, pending, recovery_point, replay)?;
+        outcome.take(segment, pending, flushed, replay)?;
     }
     outcome.aborted = std::mem::take(&mut replay.aborted);
     Ok(outcome)
@@ -358,7 +377,7 @@ impl Outcome {
         &mut self,
         segment: &Segment,
         batch: Option<(u64, BatchHeader)>,
-        recovery_point: Offset,
+        flushed: Flushed,
         replay: &mut Replay,
     ) -> io::Result<()> {
         let Some((position, header)) = batch else { return Ok(()) };
@@ -367,7 +386,7 @@ impl Outcome {
                 to: position,
                 ..self.rest(header.base_offset)
             };
-            if ends_before(segment, &damage, recovery_point)? {
+            if ends_before(segment, &damage, flushed)? {
                 self.ends_log = true;
                 return Ok(());
             }

@@ -11,6 +11,7 @@ use crate::log::last_stop;
 use crate::log::producers::{Producer, Producers};
 use crate::log::settings::LogSettings;
 use crate::log::spares::Spares;
+use crate::log::start;
 use crate::log::tail::Tail;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::file_pool::FilePool;
@@ -218,7 +219,7 @@ impl Log {
         // topic id, and a later topic of the same name would take them for its own.
         let made = partition_metadata::write(&identity, place.topic_id)
             .and_then(|()| replace::sync(&identity))
-            .and_then(|()| keep_start(&folder, start))
+            .and_then(|()| if start > 0 { start::keep(&folder, start) } else { Ok(()) })
             .and_then(|()| Segment::create(&folder, start, &settings.layout(), &place.pool));
         let segment = made.inspect_err(|_| {
             // An incomplete folder would block the next attempt. Listing it needs a file descriptor, and there may be
@@ -431,10 +432,9 @@ impl Log {
     /// Moves all offsets into `start..=end` after a truncation. The high watermark may go back.
     pub(crate) fn clamp_offsets(&self, start: Offset, end: Offset) {
         self.log_start.store(start, Ordering::Release);
-        let clamp =
-            |offset: &AtomicI64| offset.store(offset.load(Ordering::Acquire).clamp(start, end), Ordering::Release);
-        clamp(&self.high_watermark);
-        clamp(&self.recovery_point);
+        self.high_watermark
+            .store(self.high_watermark().clamp(start, end), Ordering::Release);
+        self.recovery_point.fetch_min(end, Ordering::AcqRel);
         self.note_cut(end);
     }
 
@@ -459,7 +459,6 @@ impl Log {
     pub(crate) fn set_log_start(&self, start: Offset) {
         self.log_start.fetch_max(start, Ordering::AcqRel);
         self.high_watermark.fetch_max(start, Ordering::AcqRel);
-        self.recovery_point.fetch_max(start, Ordering::AcqRel);
     }
 
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
@@ -758,20 +757,6 @@ impl Log {
     pub(crate) fn epochs_mut(&self) -> RwLockWriteGuard<'_, Epochs> {
         self.epochs.write()
     }
-}
-
-/// Stores the log start offset in the folder, without flushing it.
-pub(crate) fn note_start(folder: &Folder, start: Offset) -> io::Result<()> {
-    replace::replace(&folder.named(folder::START), start.to_string().as_bytes(), false)
-}
-
-/// Like `note_start`, with a flush. A log that begins at 0 needs no such file.
-pub(crate) fn keep_start(folder: &Folder, start: Offset) -> io::Result<()> {
-    if start == 0 {
-        return Ok(());
-    }
-    note_start(folder, start)?;
-    replace::sync(&folder.named(folder::START))
 }
 
 /// Wraps an error in the middle of a step that cannot be repeated. Running out of file descriptors then counts like a

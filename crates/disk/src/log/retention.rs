@@ -1,12 +1,13 @@
 //! Deletes old segments by age and size. Their files are removed some time after the records became invisible.
 
-use crate::log::replica::{Log, Writer};
+use crate::log::replica::{Log, Writer, segment_of};
 use crate::log::settings::LogSettings;
+use crate::log::start;
 use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::Timestamp;
+use ottla_base::types::{Offset, Timestamp};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,17 +25,31 @@ impl Log {
             Ok(_) => {}
             Err(error) => drop(self.replace_deleted_files(&error)),
         }
-        let mut writer = self.writer();
-        self.guarded(self.retain(&mut writer, &settings, now))
+        let delete = || {
+            let Some(start) = self.pass_expendable(&mut self.writer(), &settings, now)? else {
+                return Ok(0);
+            };
+            match start::flush(&self.folder) {
+                // The folder was just renamed, because the log is deleted or replaced.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+                flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),
+            }
+        };
+        self.guarded(delete())
     }
 
-    /// Deletes the expendable segments. If that is all of them, a new active one is started first, so that the log end
-    /// offset is kept.
-    fn retain(&self, writer: &mut Writer, settings: &LogSettings, now: Timestamp) -> io::Result<usize> {
+    /// Moves the log start offset past the expendable segments, and returns where the others begin. If all are expendable, a new
+    /// active one is started first, so that the log end offset is kept.
+    fn pass_expendable(
+        &self,
+        writer: &mut Writer,
+        settings: &LogSettings,
+        now: Timestamp,
+    ) -> io::Result<Option<Offset>> {
         let segments = self.segments();
         let expendable = self.expendable(&segments, settings, now)?;
         if expendable == 0 {
-            return Ok(0);
+            return Ok(None);
         }
         if expendable == segments.len() {
             let end = self.end_offset();
@@ -52,6 +67,17 @@ impl Log {
             let is_complete = matches!(last.locate(start - 1, last.size()), Ok(Some(_)));
             self.forget_doubt_below(if is_complete { start } else { last.base_offset })?;
         }
+        Ok(Some(start))
+    }
+
+    /// Deletes the segments below `start`, and returns their number.
+    fn delete_below(&self, writer: &mut Writer, start: Offset, now: Timestamp) -> io::Result<usize> {
+        // The log may have been truncated or closed while the lock was released.
+        let (segments, start) = (self.segments(), start.min(self.log_start()));
+        let (gone, kept) = segments.split_at(segment_of(&segments, start));
+        if gone.is_empty() || self.usable().is_err() {
+            return Ok(0);
+        }
         self.forget_extent();
         self.set_segments(kept.to_vec());
         writer.folder_changed = true;
@@ -61,7 +87,7 @@ impl Log {
             self.remove_later(writer, files, now);
         }
         self.tell_extent();
-        Ok(expendable)
+        Ok(gone.len())
     }
 
     /// How many of the oldest segments can be deleted.

@@ -2,7 +2,8 @@
 
 use crate::log::dir::Dir;
 use crate::log::read::ReadError;
-use crate::log::replica::{Log, Writer, half_done, note_start};
+use crate::log::replica::{Log, Writer, half_done};
+use crate::log::start;
 use crate::storage::checkpoint::TopicPartition;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::{Segment, SegmentError};
@@ -64,8 +65,7 @@ impl Log {
             }
         }
         // Flushed without the writer lock, so that reads and writes can go on.
-        replace::sync_file(&self.folder.named(folder::START))?;
-        replace::sync(&self.folder.named(folder::EPOCHS))?;
+        start::flush(&self.folder)?;
         Ok(self.log_start())
     }
 
@@ -78,11 +78,11 @@ impl Log {
         self.guarded(self.cut_start(&writer, to).and_then(|()| self.forget_doubt_below(to)))
     }
 
-    /// Moves the log start offset, first in the leader epochs and then in memory. Retention removes the segments below
+    /// Moves the log start offset, first in the files and then in memory. Retention removes the segments below
     /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
-        note_start(&self.folder, start)?;
+        start::note(&self.folder, start)?;
         // Changed only after the write, so that the next attempt repeats a write that has failed.
         let mut later = epochs.clone();
         if later.truncate_start(start) {
@@ -171,6 +171,9 @@ impl Log {
             last.txn_index.file.flush()?;
         }
         self.forget_epochs_from(end)?;
+        if end < self.log_start() {
+            start::keep(&self.folder, end)?;
+        }
         self.narrow_to(self.log_start().min(end), end)?;
         if self.doubtful_from().is_some_and(|from| from >= end) {
             self.trust_all()?;
@@ -255,7 +258,7 @@ impl Log {
         self.remove_snapshots()?;
         let segment = Segment::create(&self.folder, offset, &self.settings().layout(), &self.place.pool)?;
         if offset > 0 || self.log_start() > 0 {
-            note_start(&self.folder, offset)?;
+            start::keep(&self.folder, offset)?;
         }
         self.set_segments(vec![Arc::new(segment)]);
         self.tail().reset(offset, offset, 0);
@@ -269,6 +272,7 @@ impl Log {
         writer.active_since = now;
         writer.folder_changed = true;
         self.narrow_to(offset, offset)?;
+        self.recovery_point.store(offset, Ordering::Release);
         self.trust_all()?;
         self.cleaning.cut_to(offset);
         self.publish_unstable(writer);

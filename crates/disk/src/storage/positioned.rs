@@ -4,6 +4,7 @@
 use ottla_base::blocking::{Thread, may_take_long};
 use ottla_base::system::crash_point::half;
 use ottla_base::system::{crash_point, portable_io, read_cached};
+use ottla_base::types::Offset;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -67,10 +68,10 @@ pub(crate) fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: 
 /// Unit in which the operating system writes to the disk.
 const PAGE: u64 = 4096;
 
-/// Whether a page between two positions was never written to disk. After a power failure, such a page holds only zeros
-/// from the end of the last flush on. No batch begins with this many zeros, and other kinds of damage hardly ever zero
-/// the whole rest of a page.
-pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64) -> io::Result<bool> {
+/// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
+/// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
+/// begin at `from`.
+pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
     let mut page = vec![0; PAGE as usize];
@@ -79,10 +80,13 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64) -> io::Result<bool> 
         // The last page ends with the file.
         let end = ((at / PAGE + 1) * PAGE).min(size.max(to));
         let length = end.min(to) - at;
+        let bytes = &mut page[..length as usize];
         // The next batch may begin within the page, and its offset may begin with zeros.
-        if end < to + LONGER_THAN_IN_A_HEADER && length > LONGER_THAN_IN_A_HEADER {
-            let bytes = &mut page[..length as usize];
-            if read_at_most(file, bytes, at)? == bytes.len() && bytes.iter().all(|byte| *byte == 0) {
+        if end < to + LONGER_THAN_IN_A_HEADER && read_at_most(file, bytes, at)? == bytes.len() {
+            let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count() as u64;
+            let has_zeroed_offset =
+                at == from && zeros == length && zeros > u64::from(offset.leading_zeros() / 8) && offset > 0;
+            if zeros > LONGER_THAN_IN_A_HEADER || has_zeroed_offset {
                 return Ok(true);
             }
         }

@@ -29,6 +29,16 @@ pub fn replace(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
     }
 }
 
+/// Writes a few bytes in place, without a flush. If their number is always the same, a power failure leaves the old or the new
+/// ones. A file that was replaced without a flush may be empty instead.
+pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    crash_point::reached();
+    crash_point::before_opening()?;
+    let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
+    file.write_all(bytes)?;
+    file.set_len(bytes.len() as u64)
+}
+
 /// Flushes a file that was written without `durable`. A missing file is not an error.
 pub fn sync(path: &Path) -> io::Result<()> {
     sync_file(path)?;

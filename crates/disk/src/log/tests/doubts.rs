@@ -188,6 +188,41 @@ fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_
 }
 
 #[test]
+fn a_lost_page_in_which_the_log_starts_leaves_no_hole() {
+    let mut stopped = stopped(false, false);
+    lose_page(&stopped.logs()[0], 1);
+    let log_start = (PAGE as usize * 3 / 2 / stopped.whole[0].len()) as Offset;
+    let known = Known {
+        log_start,
+        ..Known::flushed_to(0, COUNT)
+    };
+    let report = stopped.world.reopen(false, known);
+    assert_eq!((report.damaged, stopped.world.log.end_offset()), (vec![], log_start));
+}
+
+#[test]
+fn a_lost_page_is_noticed_even_if_only_a_few_of_its_bytes_were_unflushed() {
+    for unflushed in [8, 12, 16] {
+        let mut world = World::with(|_| {});
+        let of_size = |padding| batch_of(BatchSpec::default(), &[NOW], padding);
+        let flushed = PAGE as usize - unflushed;
+        let first = (3_900..4_096)
+            .map(of_size)
+            .find(|batch| batch.len() == flushed)
+            .unwrap();
+        for batch in [first, of_size(10), of_size(10)] {
+            world.append(&batch).unwrap();
+        }
+        let file = OpenOptions::new()
+            .write(true)
+            .open(world.path("00000000000000000000.log"));
+        file.unwrap().write_all_at(&vec![0; unflushed], flushed as u64).unwrap();
+        let report = world.reopen(false, Known::flushed_to(1, 3));
+        assert_eq!((report.damaged, world.log.end_offset()), (vec![], 1), "{unflushed}");
+    }
+}
+
+#[test]
 fn an_unreplicated_log_ends_at_the_unflushed_end_of_a_closed_segment() {
     for (case, halves_left, is_shorter) in [
         ("its last batch is empty", 0, false),

@@ -137,3 +137,24 @@ fn a_truncation_leaves_the_files_of_deletions_and_compactions_alone() {
     assert_eq!(world.log.end_offset(), 3);
     assert!(paths.iter().all(|path| path.exists()), "{:?}", world.names());
 }
+
+#[test]
+fn a_flipped_bit_in_the_stored_log_start_offset_deletes_nothing() {
+    let mut world = World::new();
+    world.fill(9);
+    world.log.delete_records(2).unwrap();
+    let path = world.path(".ottla_start");
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[19] ^= 4;
+    std::fs::write(path, bytes).unwrap();
+    world.crash();
+    assert!(world.log.log_start() <= 2);
+}
+
+#[test]
+fn deleted_records_do_not_count_as_flushed() {
+    let world = World::new();
+    world.fill(9);
+    world.log.delete_records(5).unwrap();
+    assert_eq!(world.log.recovery_point(), 0);
+}

@@ -1,0 +1,85 @@
+//! All nodes of a cluster lose power at the same moment, several times. Unlike other stories, this one depends on its seed,
+//! and every tenth seed plays it.
+//!
+//! Random runs let only one broker lose power, because they expect every acknowledged record to survive. Here records may be lost,
+//! but only those that no replica has flushed. Afterwards all replicas must be in sync again, and serve the same records.
+
+use crate::admins::Admin;
+use crate::cluster::{brokers, nodes};
+use crate::replicas::flushed_end;
+use crate::stories::{CLUSTER, Stage, Story, story};
+use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, Partition};
+use ottla_base::system::simulated::{chance, disk};
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub const OUTAGE: Story = story("site-loses-power", CLUSTER, |stage| Box::pin(site_loses_power(stage)));
+
+const OUTAGES: usize = 3;
+
+async fn site_loses_power(stage: &Stage) {
+    LONG.create().await;
+    let partitions = [&NUMBERS, &LATEST, &BRIEF, &LONG].map(|topic| topic.partition(0));
+    for _ in 0..OUTAGES {
+        for _ in 0..=chance::below(3) {
+            work(stage, &partitions).await;
+        }
+        lose_power(stage, &partitions).await;
+        stage.let_lead(brokers()[chance::below(3) as usize]).await;
+        for partition in partitions {
+            stage.write(partition, 1).await;
+            stage.judge(partition).await;
+        }
+    }
+    for broker in brokers() {
+        stage.let_lead(*broker).await;
+        for partition in partitions {
+            stage.judge(partition).await;
+        }
+    }
+}
+
+/// Writes records, and deletes most of some. Sometimes there is time for segments to roll, expire and be compacted.
+async fn work(stage: &Stage, partitions: &[Partition]) {
+    for partition in partitions {
+        stage.write(*partition, chance::below(30) as usize).await;
+        if [&NUMBERS, &LONG].contains(&partition.topic) && chance::once_in(2) {
+            let end = stage.history.last_acknowledged(*partition).map_or(0, |last| last + 1);
+            let offset = (end - chance::below(20) as i64).max(0);
+            Admin::of(partition.topic, stage.history.clone())
+                .try_to_delete(*partition, offset)
+                .await;
+        }
+    }
+    if chance::once_in(3) {
+        let node = brokers()[chance::below(3) as usize];
+        disk::write_back(&stage.cluster.folder(node)).expect("a folder in memory can be read");
+    }
+    let longest_ms = [1, 3_000, 40_000][chance::below(3) as usize];
+    sleep(Duration::from_millis(chance::below(longest_ms))).await;
+}
+
+/// The nodes return in any order, within two seconds.
+async fn lose_power(stage: &Stage, partitions: &[Partition]) {
+    for node in nodes() {
+        stage.cluster.kill(*node).await;
+    }
+    for partition in partitions {
+        let folders = brokers()
+            .iter()
+            .map(|node| stage.cluster.folder(*node).join(partition.to_string()));
+        let end = folders.map(|folder| flushed_end(&folder)).max().unwrap_or(0);
+        stage.history.note(format_args!("{partition} was flushed up to {end}"));
+        stage.history.forgive_from(*partition, end);
+        if end == 0 {
+            stage.history.forgive_first_segment(*partition);
+        }
+    }
+    let mut off = nodes().to_vec();
+    while !off.is_empty() {
+        let node = off.swap_remove(chance::below(off.len() as u64) as usize);
+        stage.cluster.lose_power(node).await;
+        stage.cluster.start(node);
+        sleep(Duration::from_millis(chance::below(500))).await;
+    }
+}
