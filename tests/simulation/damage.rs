@@ -270,11 +270,12 @@ pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
     flushed.try_for_each(|(name, content)| fs::write(folder.join(name), content))
 }
 
-/// Gives the small files of a partition their flushed content. Those that were replaced without a flush become empty.
-pub fn empty_unflushed_side_files(folder: &Path) -> io::Result<()> {
-    let mut flushed = disk::flushed_files(folder)?;
-    let mut names = [".ottla_start", "leader-epoch-checkpoint"].into_iter();
-    names.try_for_each(|name| fs::write(folder.join(name), flushed.remove(OsStr::new(name)).unwrap_or_default()))
+/// Gives the file with the log start offset its flushed content, and empties the leader epochs. That happens if they were
+/// just replaced when the power failed.
+pub fn lose_start_of_log(folder: &Path) -> io::Result<()> {
+    let start = disk::flushed_files(folder)?.remove(OsStr::new(".ottla_start"));
+    fs::write(folder.join(".ottla_start"), start.unwrap_or_default())?;
+    fs::write(folder.join("leader-epoch-checkpoint"), "")
 }
 
 /// The `.log` file of the segment with this number, counted from 0.

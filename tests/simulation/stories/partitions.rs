@@ -6,8 +6,8 @@ use crate::again::Recreator;
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
-    Damage, FIRST_SEGMENT, PAGE, append_torn_batch, empty_unflushed_side_files, lose_changed_page,
-    lose_page_within_tail, lose_unflushed_changes, segments, take_copy,
+    Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_start_of_log,
+    lose_unflushed_changes, segments, take_copy,
 };
 use crate::log_dirs;
 use crate::movers::Mover;
@@ -633,7 +633,7 @@ async fn retention_and_power_failure(stage: &Stage) {
         if folder.join(FIRST_SEGMENT).exists() {
             return stage.history.wrong("retention has deleted nothing");
         }
-        empty_unflushed_side_files(&folder).expect("the folder of a partition");
+        lose_start_of_log(&folder).expect("the folder of a partition");
         disk::note_loss(broker);
         sleep(Duration::from_secs(5)).await;
     }

@@ -88,11 +88,6 @@ impl OpenHow {
     fn lost_power(&self) -> bool {
         !self.clean && self.extent_at_stop.is_none()
     }
-
-    /// Whether Kafka has shut down cleanly here, so that our own files may be outdated.
-    fn is_from_kafka(&self) -> bool {
-        self.clean && self.extent_at_stop.is_none()
-    }
 }
 
 impl Log {
@@ -185,10 +180,11 @@ impl Opening<'_> {
         let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
         let first_epoch = epochs.first().map(|first| first.start);
         if stored > claimed {
-            // Kafka does not update the file in the folder, and may have lowered the start.
-            if !self.how.is_from_kafka() || first_epoch >= Some(stored) {
-                self.how.log_start = stored;
-            }
+            // The stored offset may be too high if Kafka has worked here, or if old files were restored. It counts alone only if
+            // a power failure has taken the epochs.
+            let counts_alone = self.how.lost_power() && self.how.is_own;
+            let confirmed = first_epoch.or(counts_alone.then_some(stored)).unwrap_or(0);
+            self.how.log_start = stored.min(confirmed).max(claimed);
         } else if self.how.extent_at_stop.is_some() && first_epoch.is_some_and(|start| start < claimed) {
             // After a power failure, both files in the folder may be outdated instead.
             self.warn(format!(
@@ -277,6 +273,8 @@ impl Opening<'_> {
             self.warn("leader-epoch-checkpoint does not fit the log and is made anew".into());
             epochs = recover::epochs_of(&segments)?;
         }
+        // The epochs have to confirm the log start offset at the next start, too.
+        epochs.truncate_start(self.how.log_start);
         if cut || self.epochs_are_new || epochs != before {
             let text = epoch_checkpoint::encode(epochs.entries());
             replace(&self.folder.named(folder::EPOCHS), text.as_bytes(), false)?;
@@ -356,7 +354,9 @@ impl Opening<'_> {
         // Deleting the first segments always moves the start of the first epoch beforehand, so a later first segment
         // means a loss.
         let begins = epochs.entries().first().map_or(0, |first| first.start);
-        let lacks_beginning = first.is_none_or(|first| first > begins.max(self.how.log_start));
+        // A log without records has no epochs.
+        let begins = begins.max(self.how.log_start).max(start::read(self.folder)?);
+        let lacks_beginning = first.is_none_or(|first| first > begins);
         let missing = if lacks_beginning {
             Some(self.how.log_start)
         } else {
@@ -371,8 +371,9 @@ impl Opening<'_> {
 
     /// Marks a compacted log as doubtful if it lacks a segment of its list.
     fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
-        if !self.how.replicated || self.how.is_from_kafka() || self.listed.is_none() || !self.settings.batches.compacted
-        {
+        // After a clean shutdown of Kafka, the list may be outdated.
+        let is_from_kafka = self.how.clean && self.how.extent_at_stop.is_none();
+        if !self.how.replicated || is_from_kafka || self.listed.is_none() || !self.settings.batches.compacted {
             return Ok(());
         }
         let flushed = self.how.log_start..self.how.recovery_point;

@@ -3,8 +3,8 @@
 //! Kafka's checkpoint is written only now and then, and has no entry if the log begins with a segment. This file is flushed before
 //! segments are deleted. So after a power failure, segments below the start count neither as lost nor as part of the log.
 
-use crate::storage::folder::{Folder, START};
-use crate::storage::replace::{overwrite, read_small, sync};
+use crate::storage::folder::{EPOCHS, Folder, START};
+use crate::storage::replace::{overwrite, read_small, sync, sync_file};
 use ottla_base::types::Offset;
 use std::io;
 
@@ -13,8 +13,10 @@ pub(super) fn note(folder: &Folder, start: Offset) -> io::Result<()> {
     overwrite(&folder.named(START), format!("{start:020} {start:020}").as_bytes())
 }
 
+/// Flushes the offset, and the leader epochs that confirm it.
 pub(super) fn flush(folder: &Folder) -> io::Result<()> {
-    sync(&folder.named(START))
+    sync_file(&folder.named(START))?;
+    sync(&folder.named(EPOCHS))
 }
 
 /// Stores the offset and flushes it.

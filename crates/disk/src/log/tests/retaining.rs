@@ -158,3 +158,12 @@ fn deleted_records_do_not_count_as_flushed() {
     world.log.delete_records(5).unwrap();
     assert_eq!(world.log.recovery_point(), 0);
 }
+
+#[test]
+fn a_stored_log_start_offset_that_the_leader_epochs_contradict_deletes_nothing() {
+    let mut world = World::new();
+    world.fill(9);
+    std::fs::write(world.path(".ottla_start"), "5").unwrap();
+    world.crash();
+    assert_eq!(world.log.log_start(), 0);
+}
