@@ -167,6 +167,15 @@ fn a_spare_provides_the_batch_in_which_the_log_starts() {
 }
 
 #[test]
+fn a_log_that_starts_within_a_batch_is_doubtful_after_it_has_taken_its_spares_back() {
+    let world = World::new();
+    world.append(&batch_of(BatchSpec::default(), &[NOW; 3], 10)).unwrap();
+    world.log.truncate_fully_to_copy(1, NOW).unwrap();
+    world.log.take_back_spares(0, NOW).unwrap();
+    assert_eq!((world.log.doubtful_from(), world.log.end_offset()), (Some(1), 3));
+}
+
+#[test]
 fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_removed() {
     for (undelivered, expected) in [
         (Undelivered::Batch(1), vec![1]),
