@@ -47,7 +47,7 @@ where
                 image: Arc::new(Image::default()),
                 config: Arc::new(BrokerConfig::from_properties(&given).expect("a configuration")),
                 is_writable: true,
-                has_lost_records: false,
+                may_have_gone_back: false,
             },
             log: Vec::new(),
             timers: BTreeMap::new(),

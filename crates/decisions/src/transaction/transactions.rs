@@ -190,7 +190,7 @@ impl Machine for Transactions {
 
     fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {
         self.is_loaded = true;
-        if world.has_lost_records {
+        if world.may_have_gone_back {
             self.outdated = self.known.values().map(|known| known.producer.id).collect();
         }
         let turn = &mut Turn::new(world);

@@ -24,6 +24,11 @@ impl Log {
         self.has_lost_records.load(Ordering::Acquire)
     }
 
+    /// Like `has_lost_records`, but also after a power failure, in which all replicas may have lost the same unflushed records.
+    pub fn may_have_gone_back(&self) -> bool {
+        self.has_lost_power || self.has_lost_records()
+    }
+
     /// Whether a power failure may have taken the end of the log without a trace.
     pub fn is_end_unproven(&self) -> bool {
         self.is_end_unproven.load(Ordering::Relaxed)

@@ -125,7 +125,8 @@ impl Log {
         let beginning = opening.begin(inventory)?;
         let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();
         let report = opening.report;
-        let log = Log::begin(place, folder, beginning);
+        let mut log = Log::begin(place, folder, beginning);
+        log.has_lost_power = how.lost_power() && how.is_own;
         log.writer().spares.files = spares;
         log.has_lost_records.store(has_lost_records, Ordering::Release);
         log.is_end_unproven.store(how.lost_power(), Ordering::Relaxed);
@@ -703,6 +704,7 @@ impl Opening<'_> {
         let flushed = recover::Flushed {
             recovery_point,
             log_start: self.how.log_start,
+            lost_power: self.how.lost_power(),
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
         if flushed.may_end_earlier() {

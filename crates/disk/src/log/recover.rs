@@ -40,6 +40,8 @@ pub struct Replay {
 pub struct Flushed {
     pub recovery_point: Offset,
     pub log_start: Offset,
+    /// Whether the rest may not have reached the disk.
+    pub lost_power: bool,
 }
 
 impl Flushed {
@@ -57,7 +59,14 @@ impl Flushed {
 /// Whether the log ends before this damage. That is so if a page is missing that was never flushed: what follows it was
 /// not flushed either.
 fn ends_before(segment: &Segment, damage: &Damage, flushed: Flushed) -> io::Result<bool> {
-    Ok(flushed.excludes(damage) && lacks_a_page(&*segment.file()?, damage.from, damage.to, damage.first_offset)?)
+    Ok(flushed.excludes(damage)
+        && lacks_a_page(
+            &*segment.file()?,
+            damage.from,
+            damage.to,
+            damage.first_offset,
+            flushed.lost_power,
+        )?)
 }
 
 /// Whether the file of a closed segment ends in the middle of its last batch, or has only zeros from there on. That
@@ -435,6 +444,10 @@ fn settle(segment: &Segment, outcome: Outcome, sealed: bool) -> io::Result<()> {
     segment.set_damage(outcome.damage);
     segment.cut_to(outcome.good_end)?;
     segment.txn_index.rewrite(&outcome.aborted)?;
+    // No later flush covers a segment that lies below the recovery point, and an empty index would be believed.
+    if !outcome.aborted.is_empty() {
+        segment.txn_index.file.flush()?;
+    }
     segment.adopt_indexes(outcome.builder, sealed)?;
     // If the segment is closed without another record, no later flush covers it, and a power failure could bring back
     // what was cut off.

@@ -128,6 +128,8 @@ pub struct Log {
     may_lack_markers: AtomicBool,
     /// Whether a power failure may have taken the end of the log, and it has neither led nor followed since.
     pub(super) is_end_unproven: AtomicBool,
+    /// Whether it was opened after a power failure of this broker.
+    pub(super) has_lost_power: bool,
     /// Whether missing or damaged records were found, at the start or since.
     pub(super) has_lost_records: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
@@ -290,6 +292,7 @@ impl Log {
             held_below: AtomicI64::new(NOTHING_HELD),
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
             is_end_unproven: AtomicBool::new(false),
+            has_lost_power: false,
             has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
             recovery_point: AtomicI64::new(from.recovery_point),

@@ -70,8 +70,8 @@ const PAGE: u64 = 4096;
 
 /// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
 /// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
-/// begin at `from`.
-pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset) -> io::Result<bool> {
+/// begin at `from`. Records may have zeros, too, so a page that has anything before them counts only with `may_be_torn`.
+pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_be_torn: bool) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
     let mut page = vec![0; PAGE as usize];
@@ -86,7 +86,7 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset) -> i
             let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count() as u64;
             let has_zeroed_offset =
                 at == from && zeros == length && zeros > u64::from(offset.leading_zeros() / 8) && offset > 0;
-            if zeros > LONGER_THAN_IN_A_HEADER || has_zeroed_offset {
+            if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || has_zeroed_offset {
                 return Ok(true);
             }
         }

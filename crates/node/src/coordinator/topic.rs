@@ -38,7 +38,7 @@ impl Host {
             image: self.published.newest(),
             config: (self.config)(),
             is_writable: partition.has_enough_in_sync(),
-            has_lost_records: partition.log().has_lost_records(),
+            may_have_gone_back: partition.log().may_have_gone_back(),
         }
     }
 }

@@ -72,7 +72,7 @@ impl House {
             image: self.image.clone().unwrap(),
             config: self.config.clone(),
             is_writable: true,
-            has_lost_records: false,
+            may_have_gone_back: false,
         }
     }
 

@@ -450,10 +450,10 @@ fn old_marker_confirmations_do_not_complete_the_next_transaction() {
 }
 
 #[test]
-fn a_new_producer_gets_a_new_id_once_if_the_log_has_lost_records() {
+fn a_new_producer_gets_a_new_id_once_if_the_log_may_have_gone_back() {
     let mut driver = Driver::new();
     let first = driver.begin("x", None).unwrap();
-    driver.world.has_lost_records = true;
+    driver.world.may_have_gone_back = true;
     driver.reload();
     let second = driver.begin("x", None).unwrap();
     assert!(second.id != first.id && second.epoch == 0);
