@@ -42,7 +42,7 @@ pub struct Transactions {
     /// How transactions have ended, as far as the log contained it when it was loaded. The entries of a producer are
     /// dropped at its next transaction.
     pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
-    /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
+    /// The producers in a log that may have lost records. Partitions may know later epochs of them, so a new producer gets a new id.
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
     /// `false` while the log is being loaded. Only then does `apply` collect `endings`.
     is_loaded: bool,

@@ -37,6 +37,8 @@ pub(super) struct FollowerMemory {
     start_checked_in: AtomicI32,
     /// The leader epoch in which it has last checked that the fetched records continue its log without a gap.
     end_checked_in: AtomicI32,
+    /// The leader epoch in which it has flushed its copy before joining the ISR.
+    flushed_in: AtomicI32,
     /// The leader epoch in which it has more records than its leader (`comparing.rs`).
     pub ahead_in: AtomicI32,
 }
@@ -49,6 +51,7 @@ impl FollowerMemory {
             gaps_refused: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
             end_checked_in: AtomicI32::new(-1),
+            flushed_in: AtomicI32::new(-1),
             ahead_in: AtomicI32::new(-1),
         }
     }
@@ -116,7 +119,7 @@ impl Partition {
 
     /// Appends new records, then takes over the high watermark and the log start offset.
     pub fn append_fetched(&self, epoch: LeaderEpoch, fetched: &Fetched, now: Timestamp) -> Result<Standing, Rejection> {
-        let mut seen = false;
+        let (mut seen, mut is_being_added) = (false, false);
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
             if self.drop_outdated(held, fetched, now)? {
@@ -131,6 +134,7 @@ impl Partition {
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
                 flush_if_due(log, now)?;
             }
+            is_being_added = held.is_being_added;
             let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
             seen = committed > before;
@@ -143,7 +147,22 @@ impl Partition {
         if seen {
             self.waiters.wake();
         }
+        if is_being_added {
+            self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
+        }
         Ok(standing)
+    }
+
+    /// The next fetch may end a reassignment, and the old replicas are then deleted. Without this flush, a power failure could take
+    /// records that these had flushed long ago.
+    fn flush_once_caught_up(&self, epoch: LeaderEpoch, committed: Offset, now: Timestamp) -> Result<(), Rejection> {
+        let log = self.log();
+        let (end, flushed_in) = (log.end_offset(), &self.as_follower.flushed_in);
+        if end >= committed && end > log.log_start() && flushed_in.load(Ordering::Relaxed) != epoch {
+            may_take_long(|| log.flush(end, now))?;
+            flushed_in.store(epoch, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched

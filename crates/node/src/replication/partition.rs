@@ -62,6 +62,8 @@ pub(super) struct Held {
     pub is_last_resort: bool,
     /// Whether the metadata has this replica in the ISR.
     pub is_in_isr: bool,
+    /// Whether a reassignment is adding this replica.
+    pub is_being_added: bool,
     /// The log dir of this replica according to the controller; `None` if the partition has no other replica.
     pub directory: Option<Uuid>,
     /// Set only if this broker is the leader and the partition has other replicas.
@@ -152,6 +154,7 @@ impl Partition {
             may_be_elected: false,
             is_last_resort: false,
             is_in_isr: false,
+            is_being_added: false,
             directory: None,
             leader: None,
             comparison: None,
@@ -223,6 +226,7 @@ impl Partition {
         held.role = role;
         held.may_be_elected = known.may_be_elected(self.brokers.own);
         self.as_follower.note_leader(known.leader);
+        held.is_being_added = known.adding.contains(&self.brokers.own);
         let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);
         if held.is_in_isr != was_in_isr {

@@ -699,3 +699,13 @@ fn a_flipped_bit_in_the_base_offset_of_one_of_the_latest_batches_is_found() {
     file.write_all_at(&[1], 5).unwrap();
     assert!(log.has_wrong_offset(first));
 }
+
+#[test]
+fn a_log_may_have_gone_back_after_a_power_failure_even_if_nothing_shows_it() {
+    for (clean, knows_extent) in WAYS_TO_STOP {
+        let mut stopped = stopped(clean, knows_extent);
+        stopped.world.reopen(clean, stopped.known);
+        stopped.world.log.lead(NOW);
+        assert_eq!(stopped.world.log.may_have_gone_back(), !knows_extent);
+    }
+}

@@ -435,3 +435,25 @@ fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
         assert_eq!(partition.answer_comparison(1, theirs, 0).unwrap().end, named_end);
     }
 }
+
+#[test]
+fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        adding: vec![OWN],
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    let flushed = [1, 2, 3].map(|offset| {
+        let fetched = Fetched {
+            records: record_at(offset),
+            high_watermark: 3,
+            log_start: 0,
+        };
+        partition.append_fetched(1, &fetched, 0).unwrap();
+        partition.log().recovery_point()
+    });
+    assert_eq!(flushed, [0, 3, 3]);
+}
