@@ -67,7 +67,6 @@ pub use groups::{Groups, Timer};
 pub use membership::Refusal;
 pub use offsets::{answer_to_commit, answer_to_transactional_commit};
 pub use share::{PartitionSet, PartitionsChange, ShareHeartbeat, SharePartitions};
-pub use size::compression;
 pub use streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};
 
 /// The client that sent a request, and the version of the request.

@@ -1,11 +1,9 @@
 //! Computes the size of records. A change that does not fit into one batch must be refused before the state changes.
 
 use crate::group::records::Record;
-use crate::metadata::CoordinatorInputs;
-use ottla_base::config::BrokerConfig;
+use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_base::machine::Written;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 
@@ -73,12 +71,6 @@ pub fn most(world: &CoordinatorInputs) -> usize {
     world.largest_batch(TOPIC).saturating_sub(HEADER)
 }
 
-/// How the records are compressed. `offsets.topic.compression.codec` is a number, unlike other compression configs.
-pub fn compression(config: &BrokerConfig) -> Compression {
-    let id = i16::try_from(config.values().int("offsets.topic.compression.codec")).ok();
-    Compression::of(id.and_then(Codec::from_id).unwrap_or(Codec::None))
-}
-
 /// Whether these records fit into one batch once they are compressed. Some room is left for small records that follow them.
 pub fn fit_compressed(records: &[Record], world: &CoordinatorInputs) -> bool {
     let mut batch = BatchBuilder::new(BatchSpec::default());
@@ -88,7 +80,7 @@ pub fn fit_compressed(records: &[Record], world: &CoordinatorInputs) -> bool {
         };
         batch.push(world.now, Some(&key), value.as_deref(), &[]);
     }
-    batch.finish(compression(&world.config)).len() <= most(world) / 16 * 15
+    batch.finish(offsets_compression(&world.config)).len() <= most(world) / 16 * 15
 }
 
 #[cfg(test)]

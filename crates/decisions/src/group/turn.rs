@@ -2,7 +2,7 @@
 
 use crate::group::records::Record;
 use crate::group::{Groups, size};
-use crate::metadata::CoordinatorInputs;
+use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_base::record::compress::Codec;
 use ottla_base::types::ErrorCode;
 
@@ -41,7 +41,7 @@ impl<'a> Turn<'a> {
     /// first records of a turn.
     pub fn record_all(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ErrorCode> {
         let (before, room) = (self.decision.records.len(), self.room);
-        let may_shrink = before == 0 && size::compression(&self.world.config).codec != Codec::None;
+        let may_shrink = before == 0 && offsets_compression(&self.world.config).codec != Codec::None;
         let extra = if may_shrink {
             size::MOST_UNCOMPRESSED.saturating_sub(room)
         } else {

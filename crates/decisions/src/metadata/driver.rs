@@ -97,7 +97,7 @@ where
             self.log.push((key, value));
             self.machine.apply(record);
         }
-        let bytes = batch.finish(crate::group::compression(&self.world.config)).len();
+        let bytes = batch.finish(super::offsets_compression(&self.world.config)).len();
         assert!(decision.records.is_empty() || bytes <= self.world.config.message_max_bytes() as usize);
         for (timer, at) in decision.timers {
             match at {

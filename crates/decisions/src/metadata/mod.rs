@@ -33,7 +33,7 @@ pub use partition::{LeaderRecovery, NO_LEADER, Partition, UNCHANGED_LEADER};
 pub use record::{MetadataRecord, RecordError};
 pub use release::MetadataVersion;
 pub use replay::{Replay, ReplayError};
-pub use world::CoordinatorInputs;
+pub use world::{CoordinatorInputs, offsets_compression};
 
 // The names of Kafka's features, such as `metadata.version`.
 pub use ottla_base::protocol::features::names as feature;

@@ -3,6 +3,7 @@
 use crate::metadata::Image;
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
+use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::Timestamp;
 use std::sync::Arc;
 
@@ -29,4 +30,10 @@ impl CoordinatorInputs {
         let segment = of_topic("segment.bytes").unwrap_or_else(|| self.config.values().int("log.segment.bytes"));
         usize::try_from(largest.min(segment)).unwrap_or(0)
     }
+}
+
+/// How group coordinators compress their records. `offsets.topic.compression.codec` is a number, unlike other compression configs.
+pub fn offsets_compression(config: &BrokerConfig) -> Compression {
+    let id = i16::try_from(config.values().int("offsets.topic.compression.codec")).ok();
+    Compression::of(id.and_then(Codec::from_id).unwrap_or(Codec::None))
 }

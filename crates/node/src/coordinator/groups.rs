@@ -10,8 +10,8 @@ use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::Ending;
 use ottla_base::clock::milliseconds;
 use ottla_base::types::{ErrorCode, PartitionId};
-use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply, compression};
-use ottla_decisions::metadata::{Changes, Image};
+use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply};
+use ottla_decisions::metadata::{Changes, Image, offsets_compression};
 
 const TOPIC: &str = "__consumer_offsets";
 
@@ -25,7 +25,7 @@ impl GroupCoordinators {
     pub fn new(host: &Host) -> GroupCoordinators {
         let own = (host.config)();
         let linger = Linger::of_ms(own.values().int("group.coordinator.append.linger.ms"));
-        let compression = compression(&own);
+        let compression = offsets_compression(&own);
         let patience = own.values().int("offsets.commit.timeout.ms");
         let errands = own.values().int("group.coordinator.background.threads");
         let tuning = Tuning {
