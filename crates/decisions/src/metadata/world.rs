@@ -37,3 +37,18 @@ pub fn offsets_compression(config: &BrokerConfig) -> Compression {
     let id = i16::try_from(config.values().int("offsets.topic.compression.codec")).ok();
     Compression::of(id.and_then(Codec::from_id).unwrap_or(Codec::None))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::config::Properties;
+
+    #[test]
+    fn coordinator_records_use_the_configured_compression_codec() {
+        for (id, codec) in [("0", Codec::None), ("1", Codec::Gzip), ("4", Codec::Zstd)] {
+            let given = Properties::from([("offsets.topic.compression.codec".into(), id.into())]);
+            let config = BrokerConfig::from_properties(&given).unwrap();
+            assert_eq!(offsets_compression(&config).codec, codec);
+        }
+    }
+}
