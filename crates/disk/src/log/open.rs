@@ -107,6 +107,7 @@ impl Log {
             may_have_holes: false,
             epochs_are_new: false,
             flushed_to: how.recovery_point,
+            stored_start: start::read(&folder)?,
             was_unchecked: inventory.is_unchecked,
             listed: if inventory.has_segment_list {
                 segment_list::read(&folder)?
@@ -151,6 +152,8 @@ struct Opening<'a> {
     epochs_are_new: bool,
     /// The recovery point of the checkpoint. That in `how` is raised to the log start offset.
     flushed_to: Offset,
+    /// The log start offset that was stored in the folder.
+    stored_start: Offset,
     /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
     was_unchecked: bool,
     /// The segments that the log had when it was last compacted; `None` if that is unknown.
@@ -174,7 +177,7 @@ impl Opening<'_> {
     /// Takes the higher of the log start offsets in the checkpoint and in the folder. A wrong number would make all replicas delete
     /// records, so the start of the first leader epoch has to confirm it where that is possible.
     fn find_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
-        let (claimed, stored) = (self.how.log_start, start::read(self.folder)?);
+        let (claimed, stored) = (self.how.log_start, self.stored_start);
         if claimed == stored {
             return Ok(());
         }
@@ -320,16 +323,11 @@ impl Opening<'_> {
 
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
     fn recall_doubt(&mut self) -> io::Result<()> {
-        let stored = self.read_offset(folder::DOUBTFUL)?;
+        let bytes = read_small(&self.folder.named(folder::DOUBTFUL), 100)?;
+        let stored = bytes.map(|bytes| std::str::from_utf8(&bytes).ok()?.parse::<Offset>().ok());
         self.doubtful = stored.map(|from| from.unwrap_or(0).max(self.how.log_start));
         self.may_have_holes = stored.is_some() && self.how.replicated;
         Ok(())
-    }
-
-    /// Reads a file that holds one offset. The outer `None` means that it is missing, the inner one that it is damaged.
-    fn read_offset(&self, name: &str) -> io::Result<Option<Option<Offset>>> {
-        let bytes = read_small(&self.folder.named(name), 100)?;
-        Ok(bytes.map(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok()))
     }
 
     /// Marks the log as doubtful if it has grown since a clean shutdown. Old files that were restored over it may hide
@@ -356,7 +354,7 @@ impl Opening<'_> {
         // means a loss.
         let begins = epochs.entries().first().map_or(0, |first| first.start);
         // A log without records has no epochs.
-        let begins = begins.max(self.how.log_start).max(start::read(self.folder)?);
+        let begins = begins.max(self.how.log_start).max(self.stored_start);
         let lacks_beginning = first.is_none_or(|first| first > begins);
         let missing = if lacks_beginning {
             Some(self.how.log_start)
@@ -423,7 +421,7 @@ impl Opening<'_> {
         } else {
             self.how.log_start
         };
-        if start::read(self.folder)? != on_purpose {
+        if self.stored_start != on_purpose {
             // A power failure has lost the file, or Kafka has moved the start.
             start::keep(self.folder, on_purpose)?;
         }
