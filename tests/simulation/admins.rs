@@ -12,10 +12,14 @@ use ottla_schema::alter_partition_reassignments_request::{
 use ottla_schema::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
 use ottla_schema::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_schema::delete_records_response::DeleteRecordsResponse;
+use ottla_schema::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_schema::describe_producers_response::DescribeProducersResponse;
 use ottla_schema::elect_leaders_request::ElectLeadersRequest;
 use ottla_schema::elect_leaders_response::ElectLeadersResponse;
 use ottla_schema::metadata_request::MetadataRequest;
 use ottla_schema::metadata_response::{MetadataResponse, MetadataResponsePartition};
+use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -230,6 +234,37 @@ impl Admin {
             }
             sleep(Duration::from_millis(500)).await;
         }
+    }
+
+    /// Aborts the open transactions of a partition, as `kafka-transactions abort` does.
+    pub async fn abort_transactions(&mut self, partition: Partition) {
+        let (name, indexes) = (partition.topic.name, vec![partition.index]);
+        let request = DescribeProducersRequest {
+            topics: vec![TopicRequest {
+                name: name.into(),
+                partition_indexes: indexes.clone(),
+            }],
+        };
+        let leader = self.client.leader(partition.index).await;
+        let answer: Result<DescribeProducersResponse, _> = self.client.ask(leader, &request, 0).await;
+        let topics = answer.map(|answer| answer.topics).unwrap_or_default();
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let producers = partitions.flat_map(|partition| &partition.active_producers);
+        let open = producers.filter(|producer| producer.current_txn_start_offset >= 0);
+        let markers = open.map(|producer| WritableTxnMarker {
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch as i16,
+            coordinator_epoch: producer.coordinator_epoch,
+            topics: vec![WritableTxnMarkerTopic {
+                name: name.into(),
+                partition_indexes: indexes.clone(),
+            }],
+            ..Default::default()
+        });
+        let markers = markers.collect();
+        // The result is ignored, because the caller reads the partition.
+        let _: Result<WriteTxnMarkersResponse, _> =
+            self.client.ask(leader, &WriteTxnMarkersRequest { markers }, 1).await;
     }
 
     /// Requests a preferred leader election for all partitions.

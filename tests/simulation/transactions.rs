@@ -88,23 +88,31 @@ struct GivenUp;
 impl Transactional {
     /// Writes transactions until it is told to stop. Returns all of them in order.
     pub async fn run(self, stop: watch::Receiver<bool>) -> (String, Vec<Written>) {
+        let mut written = Vec::new();
+        self.write(&mut written, |_| !*stop.borrow()).await;
+        (self.name, written)
+    }
+
+    /// Starts a new producer, and adds its transactions to `written` as long as `goes_on` holds for their number. If this is
+    /// cancelled, `written` includes the unfinished transaction.
+    pub async fn write(&self, written: &mut Vec<Written>, goes_on: impl Fn(usize) -> bool) {
         let mut producer = self.producer();
-        let (mut written, mut number) = (Vec::new(), 0);
+        let mut number = written.iter().map(|one| one.records.len() as u64).sum();
         self.begin(&mut producer, LONG).await;
-        while !*stop.borrow() {
-            let mut one = Written {
+        while goes_on(written.len()) {
+            written.push(Written {
                 records: Vec::new(),
                 offset: None,
                 outcome: Outcome::Aborted,
-            };
-            let ended = self.one(&mut producer, &mut one, &mut number).await;
+            });
+            let one = written.last_mut().expect("the transaction that was just added");
+            let ended = self.one(&mut producer, one, &mut number).await;
             let (name, first) = (&self.name, one.records.first());
             let first = first.map(|(_, value)| value);
             self.history.note(format_args!(
                 "{name}: {:?} from {first:?} on, offset {:?}",
                 one.outcome, one.offset
             ));
-            written.push(one);
             if chance::once_in(8) {
                 let deserter = Transactional {
                     name: format!("{}-deserter{}", self.name, written.len()),
@@ -120,7 +128,6 @@ impl Transactional {
         }
         // Aborts the last transaction if it is still open.
         self.begin(&mut producer, LONG).await;
-        (self.name, written)
     }
 
     fn producer(&self) -> Producer {
@@ -346,31 +353,39 @@ impl Transactional {
     }
 }
 
-/// Checks that each transaction is visible completely or not at all. `all` has the records of each partition.
-pub async fn judge(name: &str, written: &[Written], all: &BTreeMap<Partition, Vec<String>>, history: &History) {
-    let (mut expected, mut commits) = (-1, 0);
-    for one in written {
+impl Written {
+    /// Checks that the transaction is visible completely or not at all, as its outcome demands. `all` has the records of each
+    /// partition. Returns whether it is visible.
+    pub fn judge(&self, all: &BTreeMap<Partition, Vec<String>>, history: &History) -> bool {
         let is_there =
             |(partition, value): &&(Partition, String)| all.get(partition).is_some_and(|held| held.contains(value));
-        let there = one.records.iter().filter(is_there).count();
-        let whole = there == one.records.len();
-        let sound = match one.outcome {
+        let there = self.records.iter().filter(is_there).count();
+        let whole = there == self.records.len();
+        let sound = match self.outcome {
             Outcome::Committed => whole,
             Outcome::Aborted => there == 0,
             Outcome::Unknown => whole || there == 0,
         };
         if !sound && losses() == 0 {
-            let first = one
+            let first = self
                 .records
                 .first()
                 .map(|(partition, value)| format!("{value} in {partition}"));
             let first = first.unwrap_or_default();
-            let (records, outcome) = (one.records.len(), one.outcome);
+            let (records, outcome) = (self.records.len(), self.outcome);
             history.wrong(format_args!(
                 "{there} of {records} records from {first} on are there: {outcome:?}"
             ));
         }
-        if whole && there > 0 {
+        whole && there > 0
+    }
+}
+
+/// Checks the transactions of one transactional id, and the offset that they have committed. `all` has the records of each partition.
+pub async fn judge(name: &str, written: &[Written], all: &BTreeMap<Partition, Vec<String>>, history: &History) {
+    let (mut expected, mut commits) = (-1, 0);
+    for one in written {
+        if one.judge(all, history) {
             commits += 1;
             expected = one.offset.unwrap_or(expected);
         }

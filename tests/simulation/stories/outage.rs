@@ -3,15 +3,20 @@
 //!
 //! Random runs let only one broker lose power, because they expect every acknowledged record to survive. Here records may be lost,
 //! but only those that no replica has flushed. Afterwards all replicas must be in sync again, and serve the same records.
+//!
+//! A transaction may be open when the power fails. It may hang then, as in Kafka, but those of the next producer must be exact.
 
 use crate::admins::Admin;
 use crate::cluster::{brokers, nodes};
+use crate::readers::read_all;
 use crate::replicas::flushed_end;
-use crate::stories::{CLUSTER, Stage, Story, story};
-use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, Partition};
+use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
+use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, PARTS, Partition};
+use crate::transactions::{Transactional, Written};
 use ottla_base::system::simulated::{chance, disk};
+use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub const OUTAGE: Story = story("site-loses-power", CLUSTER, |stage| Box::pin(site_loses_power(stage)));
 
@@ -20,12 +25,17 @@ const OUTAGES: usize = 3;
 async fn site_loses_power(stage: &Stage) {
     LONG.create().await;
     let partitions = [&NUMBERS, &LATEST, &BRIEF, &LONG].map(|topic| topic.partition(0));
+    let (name, history) = ("t".into(), stage.history.clone());
+    let (producer, mut written) = (Transactional { name, history }, Vec::new());
     for _ in 0..OUTAGES {
         for _ in 0..=chance::below(3) {
             work(stage, &partitions).await;
         }
+        let time = Duration::from_millis(chance::below(4_000));
+        let _ = timeout(time, producer.write(&mut written, |_| true)).await;
         lose_power(stage, &partitions).await;
         stage.let_lead(brokers()[chance::below(3) as usize]).await;
+        judge_transactions(stage, &producer, &mut written).await;
         for partition in partitions {
             stage.write(partition, 1).await;
             stage.judge(partition).await;
@@ -36,6 +46,30 @@ async fn site_loses_power(stage: &Stage) {
         for partition in partitions {
             stage.judge(partition).await;
         }
+    }
+}
+
+/// Lets a new producer write some transactions, and checks them.
+async fn judge_transactions(stage: &Stage, producer: &Transactional, written: &mut Vec<Written>) {
+    let earlier = written.len();
+    let write_and_read = async {
+        producer.write(written, |count| count < earlier + 4).await;
+        let mut all = BTreeMap::new();
+        for partition in PARTS.all_partitions() {
+            // Only transactions that were left open on purpose, or by the outage, are still open.
+            Admin::of(&PARTS, stage.history.clone())
+                .abort_transactions(partition)
+                .await;
+            let records = read_all(partition, &stage.history).await;
+            all.insert(partition, records.into_values().collect());
+        }
+        all
+    };
+    let Ok(all) = timeout(2 * PATIENCE, write_and_read).await else {
+        return stage.history.waited_for("transactions do not end after the outage");
+    };
+    for one in &written[earlier..] {
+        one.judge(&all, &stage.history);
     }
 }
 
@@ -64,15 +98,15 @@ async fn lose_power(stage: &Stage, partitions: &[Partition]) {
     for node in nodes() {
         stage.cluster.kill(*node).await;
     }
-    for partition in partitions {
+    for partition in partitions.iter().copied().chain(PARTS.all_partitions()) {
         let folders = brokers()
             .iter()
             .map(|node| stage.cluster.folder(*node).join(partition.to_string()));
         let end = folders.map(|folder| flushed_end(&folder)).max().unwrap_or(0);
         stage.history.note(format_args!("{partition} was flushed up to {end}"));
-        stage.history.forgive_from(*partition, end);
+        stage.history.forgive_from(partition, end);
         if end == 0 {
-            stage.history.forgive_first_segment(*partition);
+            stage.history.forgive_first_segment(partition);
         }
     }
     let mut off = nodes().to_vec();
