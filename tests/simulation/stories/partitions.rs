@@ -3,7 +3,7 @@
 use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
-use crate::cluster::CONTROLLER;
+use crate::cluster::{CONTROLLER, brokers};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
     Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_start_of_log,
@@ -25,6 +25,12 @@ pub const ALL: &[Story] = &[
     story("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
     story("compaction-short-of-files", ALONE, |stage| {
         Box::pin(compaction_short_of_files(stage))
+    }),
+    story("new-topic-short-of-files", CLUSTER, |stage| {
+        Box::pin(new_topic_short_of_files(stage))
+    }),
+    story("last-leader-loses-its-folder", CLUSTER, |stage| {
+        Box::pin(last_leader_loses_its_folder(stage))
     }),
     story("preallocated-and-flushed", ALONE, |stage| {
         Box::pin(preallocated_and_flushed(stage))
@@ -554,6 +560,34 @@ async fn compaction_short_of_files(stage: &Stage) {
         disk::run_short_of_files(1, false);
     }
     stage.expect_all_to_run().await;
+    stage.judge(partition).await;
+}
+
+/// Now and then a file cannot be opened while the logs of a topic are created. All replicas must work without a restart.
+async fn new_topic_short_of_files(stage: &Stage) {
+    brokers().iter().for_each(|node| disk::run_short_of_files(*node, true));
+    topics::create(again::NAME, 20, Vec::new()).await;
+    sleep(Duration::from_secs(1)).await;
+    brokers().iter().for_each(|node| disk::run_short_of_files(*node, false));
+    for broker in brokers() {
+        stage.let_lead(*broker).await;
+    }
+}
+
+/// All brokers lose power, and the last leader loses the folder of a partition that no checkpoint names yet.
+async fn last_leader_loses_its_folder(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.write(partition, 10).await;
+    stage.fail_in_turn([3, 2, 1]).await;
+    stage.damage(Damage::MissingPartitions, 1, &partition.to_string());
+    for checkpoint in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
+        let _ = std::fs::remove_file(stage.cluster.folder(1).join(checkpoint));
+    }
+    for broker in [3, 2, 1] {
+        stage.cluster.start(broker);
+        sleep(Duration::from_secs(2)).await;
+    }
+    stage.let_lead(1).await;
     stage.judge(partition).await;
 }
 

@@ -173,7 +173,7 @@ impl LogDirs {
     }
 
     /// Returns the log of a replica, and creates it if there is none. Callers must not create the same log at the same
-    /// time.
+    /// time. REPLICA_NOT_AVAILABLE means that the process is short of file descriptors, so a later call may succeed.
     pub fn get_or_create(
         &self,
         (topic, partition): (&str, PartitionId),
@@ -216,6 +216,9 @@ impl LogDirs {
             Ok(log) => Arc::new(log),
             Err(error) => {
                 let reason = format!("{topic}-{partition} cannot be created in {path}: {error}");
+                if limits::is_out_of_files(&error) {
+                    return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, reason));
+                }
                 // Otherwise this dir would keep the fewest logs, and all later logs would fail in it, too.
                 if limits::is_of_disk(&error) && dir.failure.set(reason.clone()).is_ok() {
                     self.attention.notify_one();

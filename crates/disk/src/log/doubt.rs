@@ -56,6 +56,11 @@ impl Log {
         self.is_end_unproven.load(Ordering::Relaxed)
     }
 
+    /// Call this for a new log that may take the place of a lost one.
+    pub fn note_unproven_end(&self) {
+        self.is_end_unproven.store(true, Ordering::Relaxed);
+    }
+
     /// Marks the log as doubtful from an offset on, while it is open.
     pub fn doubt(&self, from: Offset) -> io::Result<()> {
         note_doubt(&self.folder, from)?;

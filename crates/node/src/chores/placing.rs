@@ -33,6 +33,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping broker continues to report log dirs.
 const LAST_WORD: Duration = Duration::from_secs(1);
+/// Pause before logs are tried again that could not be created for lack of file descriptors.
+const CREATION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` changes.
 pub async fn run(
@@ -42,17 +44,24 @@ pub async fn run(
     channel: Arc<dyn ControllerChannel>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let mut postponed = 0;
     loop {
         tokio::select! {
             () = hosting.planned.notified() => {}
+            () = sleep(CREATION_PAUSE), if postponed > 0 => {}
             () = hosting.brokers.damage_found.notified() => may_take_long(|| hosting.note_damage()),
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
         let (replicas, stopping) = (hosting.replicas.clone(), stop.clone());
         let make = spawn_blocking(move || replicas.make_planned(|| !*stopping.borrow()));
-        if make.await.is_err() {
+        let failed = make.await.unwrap_or_else(|_| {
             warn!("logs could not be made in the background; they are made when they are used");
+            0
+        });
+        if failed > 0 && postponed == 0 {
+            warn!("{failed} new logs cannot be created yet, because too many files are open");
         }
+        postponed = failed;
         // The partitions may have their roles from an image that is not published yet.
         published.wait_for(published.newest().offset).await;
         hosting.follow_losses(&published.image());

@@ -10,12 +10,13 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
 use crate::replication::placements::OwnLog;
-use crate::replication::replicas::{Plan, Replicas};
+use crate::replication::replicas::{NotMade, Plan, Replicas};
 use crate::replication::settings::log_settings;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
+use ottla_base::protocol::topics;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
+use ottla_base::types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
 use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, LoadReport, LogDirs, LogSettings, Move};
@@ -159,6 +160,7 @@ impl Hosting {
         };
         self.settle_losses(&Vec::from_iter(report.doubtful.extract_if(.., is_alone)));
         self.remember_losses(&report.doubtful);
+        self.create_missing(&known, &report.doubtful, now);
         for warning in &report.warnings {
             warn!("{warning}");
         }
@@ -180,6 +182,40 @@ impl Hosting {
         self.brokers.placements.lack(report.doubtful.iter().copied());
         self.brokers.placements.note_outdated(&outdated);
         report
+    }
+
+    /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
+    /// was never created. But a power failure or a restored backup may have taken it without a trace, so such a log is compared with
+    /// the others before it leads alone (`comparing.rs`).
+    fn create_missing(&self, topics: &KnownTopics<'_>, lost: &[(Uuid, PartitionId)], now: Timestamp) {
+        let lost = BTreeSet::from_iter(lost);
+        for topic in topics.image.topics() {
+            for known in topic.partitions().iter().filter(|known| known.replicas.len() > 1) {
+                let may_lead = known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id);
+                let is_here = may_lead && known.replicas.contains(&self.node_id);
+                if !is_here || self.is_there(&topic.name, known.index) || lost.contains(&(topic.id, known.index)) {
+                    continue;
+                }
+                let (name, settings) = ((topic.name.as_str(), known.index), topics.settings(&topic.name));
+                // A failure is handled when the replica gets its role.
+                if let Ok(log) = self
+                    .dirs
+                    .get_or_create(name, topic.id, self.choice(known), settings, now)
+                {
+                    log.note_unproven_end();
+                }
+            }
+        }
+    }
+
+    /// The log dir for a new log of this partition.
+    fn choice(&self, known: &metadata::Partition) -> Choice {
+        match known.directory_of(self.node_id) {
+            None | Some(directory::UNASSIGNED | directory::MIGRATING) => Choice::FewestLogs,
+            // No dir has the id `LOST`. As with a dir that is missing, the log begins anew, unless it may be in a
+            // dir that is offline.
+            Some(id) => Choice::Dir(id),
+        }
     }
 
     /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the other
@@ -425,7 +461,7 @@ impl Hosting {
             return false;
         };
         if !partition.replicas.contains(&self.node_id) {
-            if self.replicas.get(topic.id, index).is_some() {
+            if self.replicas.has(topic.id, index) {
                 self.drop_replica(topic, index, now);
             }
             return false;
@@ -434,18 +470,12 @@ impl Hosting {
             self.correct_dir(topic, partition);
             return false;
         }
-        let wanted = partition.directory_of(self.node_id).unwrap_or(directory::UNASSIGNED);
         let there = self.is_there(&topic.name, index);
         self.replicas.plan(Plan {
             topic: topic.name.clone(),
             topic_id: topic.id,
             index,
-            choice: match wanted {
-                directory::UNASSIGNED | directory::MIGRATING => Choice::FewestLogs,
-                // No dir has the id `LOST`. As with a dir that is missing, the log begins anew, unless it may be in a
-                // dir that is offline.
-                id => Choice::Dir(id),
-            },
+            choice: self.choice(partition),
             settings: settings.of(topic),
             known: partition.clone(),
         });
@@ -647,21 +677,26 @@ struct Maker {
 }
 
 impl Maker {
-    /// Opens or creates the log, and gives the partition its role. Returns `None` if the partition is offline.
-    fn make(&self, plan: &Plan) -> Option<Arc<Partition>> {
+    /// Opens or creates the log, and gives the partition its role.
+    fn make(&self, plan: &Plan) -> Result<Arc<Partition>, NotMade> {
         let name = (plan.topic.as_str(), plan.index);
         let settings = plan.settings.clone();
         let made = self
             .dirs
             .get_or_create(name, plan.topic_id, plan.choice, settings, self.clock.now());
+        // A coordinator asks for its log only when it is elected, so another replica has to take over.
+        let can_wait = plan.known.leader != self.brokers.own || !topics::is_internal(&plan.topic);
         let log = match made {
             Ok(log) => log,
+            Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable && can_wait => {
+                return Err(NotMade::ForNow);
+            }
             Err(rejection) => {
                 error!("{}-{} is offline: {}", name.0, name.1, rejection.message);
                 if let Some(directory) = self.dir_without_log(plan) {
                     self.brokers.placements.place((plan.topic_id, plan.index), directory);
                 }
-                return None;
+                return Err(NotMade::Offline);
             }
         };
         // A log that was opened at the start has the settings of that time.
@@ -672,7 +707,7 @@ impl Maker {
         if let Some(directory) = directory.filter(|directory| plan.choice != Choice::Dir(*directory)) {
             self.brokers.placements.place((plan.topic_id, plan.index), directory);
         }
-        Some(Arc::new(partition))
+        Ok(Arc::new(partition))
     }
 
     /// The log dir to report for a replica whose log is not available, so that the controller does not elect it.

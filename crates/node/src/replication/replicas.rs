@@ -28,8 +28,16 @@ pub struct Plan {
     pub known: Arc<metadata::Partition>,
 }
 
-/// Creates the log of a plan. `None` if that fails; the error was logged.
-pub type Make = Box<dyn Fn(&Plan) -> Option<Arc<Partition>> + Send + Sync>;
+/// Creates the log of a plan.
+pub type Make = Box<dyn Fn(&Plan) -> Result<Arc<Partition>, NotMade> + Send + Sync>;
+
+/// Why the log of a plan was not created.
+pub enum NotMade {
+    /// The broker is short of file descriptors. The plan stays.
+    ForNow,
+    /// The partition is offline until the broker restarts. The error was logged.
+    Offline,
+}
 
 /// The state of one replica on this broker.
 #[derive(Clone)]
@@ -83,6 +91,12 @@ impl Replicas {
         }
     }
 
+    /// Whether this broker has a replica that is not offline. This does not create its log.
+    pub fn has(&self, topic_id: Uuid, index: PartitionId) -> bool {
+        let held = self.held();
+        matches!(held.get(&(topic_id, index)), Some(Held::Here(_) | Held::Planned(_)))
+    }
+
     /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
     fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
         match self.held().get(&key) {
@@ -98,9 +112,12 @@ impl Replicas {
                 Some(Held::Offline) => Err(ErrorCode::KafkaStorageError),
                 Some(Held::Planned(planned)) => {
                     let made = (self.make)(&planned.plan);
-                    let held = made.clone().map_or(Held::Offline, Held::Here);
-                    self.put(key, held);
-                    made.map(Some).ok_or(ErrorCode::KafkaStorageError)
+                    match &made {
+                        Ok(partition) => self.put(key, Held::Here(partition.clone())),
+                        Err(NotMade::Offline) => self.put(key, Held::Offline),
+                        Err(NotMade::ForNow) => None,
+                    };
+                    made.map(Some).or(Err(ErrorCode::KafkaStorageError))
                 }
             })
         })
@@ -173,11 +190,11 @@ impl Replicas {
         held.values().filter_map(|held| here(Some(held.clone()))).collect()
     }
 
-    /// Creates all planned logs, as long as `go_on` returns `true`.
-    pub fn make_planned(&self, go_on: impl Fn() -> bool) {
-        for (topic_id, index) in self.planned().into_iter().take_while(|_| go_on()) {
-            self.get(topic_id, index);
-        }
+    /// Creates all planned logs, as long as `go_on` returns `true`. Returns how many of them must be tried again later.
+    pub fn make_planned(&self, go_on: impl Fn() -> bool) -> usize {
+        let planned = self.planned().into_iter().take_while(|_| go_on());
+        let failed = planned.filter(|key| self.made(*key).is_err());
+        failed.filter(|(topic_id, index)| self.has(*topic_id, *index)).count()
     }
 
     fn planned(&self) -> Vec<Key> {
