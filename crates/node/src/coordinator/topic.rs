@@ -57,7 +57,7 @@ pub struct Tuning {
 pub struct Topic<M: Machine> {
     pub name: &'static str,
     pub(super) node_id: NodeId,
-    replicas: Arc<Replicas>,
+    pub replicas: Arc<Replicas>,
     pub coordinators: Arc<Coordinators<M>>,
     /// Number of partitions when this broker first saw the topic; 0 if there is no topic. As in Kafka, partitions that
     /// are added later count only after a restart. Otherwise existing groups would move.

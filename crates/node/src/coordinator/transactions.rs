@@ -175,11 +175,13 @@ impl TransactionCoordinators {
                 Ok(_) | Err(_) => lacks_answers = true,
             }
         }
-        let partitions = image.topic(TOPIC).map_or(&[][..], |known| known.partitions());
+        let topic = image.topic(TOPIC);
+        let partitions = topic.map_or(&[][..], |known| known.partitions());
         let own = self.node_id();
         // After a power failure, any replica may be elected, even one that is not eligible any more.
         let may_come = |known: &&Arc<metadata::Partition>| {
-            known.leader == own || (known.leader < 0 && known.replicas.contains(&own))
+            let is_online = topic.is_some_and(|topic| self.topic.replicas.has(topic.id, known.index));
+            is_online && (known.leader == own || known.leader < 0)
         };
         if lacks_answers || answers.len() < partitions.iter().filter(may_come).count() {
             return Err(ErrorCode::CoordinatorLoadInProgress);
