@@ -264,7 +264,9 @@ impl PartitionChange<'_> {
         }
         if self.eligible.contains(&leader) {
             self.isr = vec![leader];
-            self.eligible.retain(|replica| *replica != leader);
+            // If `min.insync.replicas` was lowered meanwhile, this leader commits records that the others do not get.
+            let commits_alone = self.min_isr <= 1;
+            self.eligible.retain(|replica| *replica != leader && !commits_alone);
         }
         record.leader = leader;
         if unclean {
@@ -308,6 +310,9 @@ impl PartitionChange<'_> {
         let known = !self.partition.last_known_leaders.is_empty();
         if record.leader == NO_LEADER && !known {
             record.last_known_elr = Some(vec![self.partition.leader]);
+        } else if !known && !self.partition.has_leader() && record.isr.as_ref().is_some_and(Vec::is_empty) {
+            // The partition has lost its leader while the feature was off, so only its ISR has told who may lead.
+            record.last_known_elr = self.partition.isr.first().map(|last| vec![*last]);
         } else if record.leader >= 0 && known {
             record.last_known_elr = Some(Vec::new());
         }

@@ -529,6 +529,20 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_that_may_commit_alone_ends_the_eligibility_of_the_others() {
+        let mut world = World::with_brokers(2);
+        let topic = world.assigned_topic("a", &[&[0, 1]]);
+        assert_eq!(alter(&mut world, 2, "a", &[("min.insync.replicas", 0, Some("2"))]).0, 0);
+        world.fence(0);
+        world.fence(1);
+        assert_eq!(alter(&mut world, 2, "a", &[("min.insync.replicas", 0, Some("1"))]).0, 0);
+        world.beat(0, false, false);
+        let partition = world.image().partition(topic, 0).unwrap();
+        assert_eq!(partition.leader, 0);
+        assert!(!partition.may_be_elected(1));
+    }
+
+    #[test]
     fn alter_configs_removes_configs_that_the_request_does_not_contain() {
         let mut world = World::with_brokers(1);
         world.topic("a", 1, 1);

@@ -435,6 +435,23 @@ mod tests {
     }
 
     #[test]
+    fn a_partition_without_a_leader_gets_it_back_after_elr_was_turned_on() {
+        let mut world = World::with_brokers(2);
+        let topic = world.assigned_topic("a", &[&[0]]);
+        for (level, kind) in [(0, 2), (1, 1)] {
+            let request = update_of(feature::ELIGIBLE_LEADER_REPLICAS, level, kind);
+            world.run(|controller, _| controller.update_features(&Caller::any(2), &request));
+            if level == 0 {
+                world.fence(0);
+            }
+        }
+        // The broker has had a power failure.
+        world.start(0, -1, true).unwrap();
+        world.beat(0, false, false);
+        assert_eq!(world.image().partition(topic, 0).unwrap().leader, 0);
+    }
+
+    #[test]
     fn turning_elr_off_clears_the_eligible_replicas_of_a_partition_with_a_leader() {
         let mut world = World::with_brokers(2);
         let topic_id = world.assigned_topic("a", &[&[0, 1]]);
