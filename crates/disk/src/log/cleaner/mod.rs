@@ -73,7 +73,7 @@ pub struct CleanReport {
 /// Why a round ended early.
 #[derive(Debug)]
 pub enum CleanError {
-    /// The cleaner was told to stop, or the log was truncated, deleted or moved meanwhile.
+    /// The cleaner was told to stop, or the log was truncated, deleted, moved or configured differently meanwhile.
     Stopped,
     /// There is no valid batch at this position, or its checksum is wrong.
     Damaged {
@@ -295,6 +295,9 @@ impl Work<'_> {
                 Ok(true)
             })?;
         }
+        if self.is_outdated() {
+            return Err(CleanError::Stopped);
+        }
         Ok(())
     }
 
@@ -360,9 +363,12 @@ impl Work<'_> {
         }
     }
 
-    /// Whether the log was truncated, closed, has failed or has begun to move since the round started.
+    /// Whether the log was truncated, closed, has failed or has begun to move since the round started, or its topic now
+    /// keeps records that the round would remove.
     fn is_outdated(&self) -> bool {
-        self.log.usable().is_err() || !self.log.cleaning.is_current(self.cuts)
+        let now = self.log.settings();
+        let keeps_more = !now.batches.compacted || now.min_compaction_lag_ms > self.settings.min_compaction_lag_ms;
+        keeps_more || self.log.usable().is_err() || !self.log.cleaning.is_current(self.cuts)
     }
 }
 

@@ -31,14 +31,14 @@ impl Dirty {
         &self.log.name
     }
 
-    /// Runs one round. After an I/O error or damage, the log is not selected again for a while, or until the next
-    /// start.
+    /// Runs one round. After an I/O error or damage, the log is not selected again for a while, or until it is
+    /// truncated or opened again.
     pub fn clean(&self, limits: &CleanerLimits, brake: &dyn Brake, now: Timestamp) -> Result<CleanReport, CleanError> {
         let done = self.log.clean(&self.dirt, limits, brake, now);
         match &done {
             Ok(_) | Err(CleanError::Stopped | CleanError::Failed(_)) => {}
             Err(CleanError::Io(_)) => self.log.cleaning.rest_until(now.saturating_add(RETRY_MS)),
-            // The next attempt would fail in the same way, so the log is not compacted until the next start.
+            // The next attempt would fail in the same way.
             Err(CleanError::Damaged { .. }) => self.log.cleaning.rest_until(Timestamp::MAX),
         }
         done

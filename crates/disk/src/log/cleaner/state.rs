@@ -50,6 +50,8 @@ impl Cleaning {
     pub(crate) fn cut_to(&self, end: Offset) {
         self.cuts.fetch_add(1, Ordering::AcqRel);
         self.cleaned_to.fetch_min(end, Ordering::AcqRel);
+        // Damage that has stopped the compaction may be gone now.
+        self.rest_until(Timestamp::MIN);
     }
 
     /// Reserves the log for one cleaner, until `let_go`. Returns `false` if another cleaner has it or if it must not be

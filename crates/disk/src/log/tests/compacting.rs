@@ -2,7 +2,7 @@
 
 use crate::log::cleaner::Dirt;
 use crate::log::tests::world::{Known, NOW, World, marker};
-use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How, Missed};
+use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How, LogSettings, Missed};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
@@ -439,6 +439,11 @@ fn compaction_is_abandoned_if_the_log_is_truncated_or_deleted_meanwhile() {
             world.log.truncate_fully_and_start_at(500, NOW).unwrap()
         }),
         ("retired", |world| world.log.retire()),
+        ("no longer compacted", |world| {
+            let mut settings = LogSettings::clone(&world.log.settings());
+            settings.batches.compacted = false;
+            world.log.set_settings(settings.into());
+        }),
         ("shortened at its start", |world| {
             world.log.delete_records(30).unwrap();
             assert!(world.log.apply_retention(NOW).unwrap() > 0);

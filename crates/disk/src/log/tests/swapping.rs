@@ -215,6 +215,10 @@ fn a_log_that_cannot_be_cleaned_does_not_hold_up_the_others() {
         (written(&broker, "one", 0), written(&broker, "two", 1)),
         (None, Some(20))
     );
+    // The damaged records are copied again.
+    broker.dirs.get("t", 0).unwrap().truncate_to(0, NOW).unwrap();
+    fill(&broker, ("t", 0), table(0.1));
+    assert_eq!(clean_all(&broker), ["t-0"]);
 }
 
 #[test]
