@@ -88,6 +88,18 @@ impl FoundFolder {
             aborted: u64::try_from(aborted).ok()?,
         })
     }
+
+    /// For a folder without a topic id: whether the notes of the last process show that it is not the log of this topic.
+    fn is_of_older_topic(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
+        let Some(had) = self.extent_at_stop(key, topic_id) else {
+            return Ok(false);
+        };
+        let closed_id = self.checkpoints.closed_ids.get(key);
+        let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
+        // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
+        let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;
+        Ok(closed_id.is_some_and(|id| *id != short_id(topic_id)) || (bytes != had.bytes && !has_last_write))
+    }
 }
 
 enum Opened {
@@ -104,6 +116,7 @@ struct Checkpoints {
     cleaned: Offsets,
     closed_sizes: Offsets,
     closed_lists: Offsets,
+    closed_ids: Offsets,
 }
 
 impl LogDirs {
@@ -264,6 +277,7 @@ impl LogDirs {
             cleaned: dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?,
             closed_sizes: at_clean_stop(dir, checkpoint::CLOSED_SIZES)?,
             closed_lists: at_clean_stop(dir, checkpoint::CLOSED_LISTS)?,
+            closed_ids: at_clean_stop(dir, checkpoint::CLOSED_IDS)?,
         });
         dir.forget_clean_stop()?;
         let mut found = Vec::new();
@@ -416,15 +430,13 @@ impl LogDirs {
         let known = catalogue.topic_id(&found.topic, found.partition, told);
         let mut known = known.filter(|id| told.is_none_or(|told| told == *id));
         let key = (found.topic.clone(), found.partition);
-        // With other replicas, a log without a topic id is copied again. Without them, only its size can tell whether it
-        // belongs to an older topic of the same name.
-        if matches!(read, partition_metadata::MetadataContent::Missing)
+        // With other replicas, a log without a topic id is copied again.
+        if let Some(id) = known
+            && told.is_none()
             && !catalogue.is_replicated(&found.topic, found.partition)
-            && let Some(had) = known.and_then(|id| found.extent_at_stop(&key, id))
+            && found.is_of_older_topic(&key, id)?
         {
-            // After a kill, the stored size may lack the last write.
-            let bytes = Inventory::take(&Folder::new(path.to_path_buf()))?.bytes();
-            known = known.filter(|_| bytes == had.bytes || (bytes > had.bytes && !found.dir.last_stop.clean));
+            known = None;
         }
         let Some(topic_id) = known else {
             let unique = Uuid((self.random)());

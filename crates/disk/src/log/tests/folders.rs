@@ -1035,6 +1035,18 @@ fn a_folder_without_a_topic_id_is_kept_only_if_it_has_the_size_of_the_last_stop(
 }
 
 #[test]
+fn records_in_a_folder_with_an_empty_topic_id_do_not_enter_a_log_that_was_empty_at_the_last_stop() {
+    let broker = Broker::start();
+    broker.create(0);
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    std::fs::write(broker.path("one/t-0/partition.metadata"), "").unwrap();
+    std::fs::write(broker.path("one/t-0/00000000000000000000.log"), batch(&[NOW], 10)).unwrap();
+    let (broker, report) = broker.restart(false);
+    assert_eq!(report.strays.len(), 1);
+    assert!(broker.dirs.get("t", 0).is_none());
+}
+
+#[test]
 fn a_topic_can_be_created_again_before_its_move_is_finished() {
     let broker = Broker::start();
     broker.create(0);
