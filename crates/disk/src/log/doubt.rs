@@ -44,8 +44,7 @@ impl Log {
     }
 
     pub(super) fn recall_power_failure(&self) -> io::Result<()> {
-        let stored = replace::read_small(&self.folder.named(folder::POWER_FAILURE), 100)?;
-        let time = stored.and_then(|bytes| String::from_utf8_lossy(&bytes).parse().ok());
+        let time = replace::read_number(&self.folder.named(folder::POWER_FAILURE), NO_TIMESTAMP)?;
         self.power_failed_at
             .store(time.unwrap_or(NO_TIMESTAMP), Ordering::Relaxed);
         Ok(())

@@ -23,7 +23,7 @@ use crate::log::start;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
-use crate::storage::replace::{read_small, remove_if_there, replace, sync, sync_folder};
+use crate::storage::replace::{read_number, read_small, remove_if_there, replace, sync, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, limits, partition_metadata};
@@ -329,9 +329,8 @@ impl Opening<'_> {
 
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
     fn recall_doubt(&mut self) -> io::Result<()> {
-        let bytes = read_small(&self.folder.named(folder::DOUBTFUL), 100)?;
-        let stored = bytes.map(|bytes| std::str::from_utf8(&bytes).ok()?.parse::<Offset>().ok());
-        self.doubtful = stored.map(|from| from.unwrap_or(0).max(self.how.log_start));
+        let stored = read_number(&self.folder.named(folder::DOUBTFUL), 0)?;
+        self.doubtful = stored.map(|from| from.max(self.how.log_start));
         self.may_have_holes = stored.is_some() && self.how.replicated;
         Ok(())
     }
@@ -352,7 +351,7 @@ impl Opening<'_> {
 
     /// Marks the log as doubtful if whole segments have disappeared.
     fn look_for_missing_segments(&mut self, inventory: &Inventory, epochs: &Epochs) -> io::Result<()> {
-        if !self.how.replicated || self.is_whole(inventory.bytes()) {
+        if !self.how.replicated {
             return Ok(());
         }
         let first = inventory.segments.keys().next().copied();
@@ -361,11 +360,15 @@ impl Opening<'_> {
         let begins = epochs.entries().first().map_or(0, |first| first.start);
         // A log without records has no epochs.
         let begins = begins.max(self.how.log_start).max(self.stored_start);
-        let lacks_beginning = first.is_none_or(|first| first > begins);
-        let missing = if lacks_beginning {
+        let missing = if self.is_whole(inventory.bytes()) {
+            // Compaction may have emptied the first segment. Without it, the log would begin later although no byte is missing.
+            let is_checked = self.settings.batches.compacted && self.how.extent_at_stop.is_some();
+            (is_checked && first.is_some_and(|first| first > begins)).then_some(self.how.log_start)
+        } else if first.is_none_or(|first| first > begins) {
             Some(self.how.log_start)
         } else {
-            inventory.first_missing(first.unwrap_or(0))
+            let first_needed = inventory.segments.range(..=self.how.log_start).next_back();
+            inventory.first_missing(first_needed.map(|(base, _)| *base).or(first).unwrap_or(0))
         };
         if let Some(missing) = missing {
             self.warn(format!("segments are missing from offset {missing} on"));
@@ -594,19 +597,29 @@ impl Opening<'_> {
 
     /// Index of the first closed segment that ends earlier than it should.
     fn first_shortened(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
-        for (index, pair) in segments.windows(2).enumerate() {
-            let end = match self.clean_end(&pair[..1]) {
-                Ok(Some((end, _))) => end,
-                Ok(None) => return Ok(Some(index)),
+        // A power failure may bring back segments of deleted records, in any state.
+        let deleted = segment_of(segments, self.how.log_start);
+        for (index, pair) in segments.windows(2).enumerate().skip(deleted) {
+            match self.is_shortened(&pair[0], &pair[1]) {
+                Ok(true) => return Ok(Some(index)),
                 // A scan would fail, too, and take the whole log dir offline. The leader steps aside once a reader gets there.
-                Err(error) if limits::is_bad_sector(&error) => continue,
+                Err(error) if limits::is_bad_sector(&error) => {}
                 Err(error) => return Err(error),
-            };
-            if end < self.known_end(&pair[0], &pair[1], false)? {
-                return Ok(Some(index));
+                Ok(false) => {}
             }
         }
         Ok(None)
+    }
+
+    fn is_shortened(&mut self, closed: &Arc<Segment>, next: &Segment) -> io::Result<bool> {
+        // `clean_end` would rebuild such an index, which may be the only sign of the loss.
+        if closed.size() > 0 && !index_fits(closed)? {
+            return Ok(true);
+        }
+        match self.clean_end(std::slice::from_ref(closed))? {
+            Some((end, _)) => Ok(end < self.known_end(closed, next, false)?),
+            None => Ok(true),
+        }
     }
 
     /// The end offset that a closed segment must at least have if nothing of it is lost.
@@ -615,11 +628,10 @@ impl Opening<'_> {
         // where they were.
         let listed = |segment: &Segment| self.listed.as_ref()?.get(&segment.base_offset).copied();
         let was_compacted = self.settings.batches.compacted || self.are_listed_neighbours(closed, next);
-        if has_shrunk || (!was_compacted && self.how.extent_at_stop.is_none()) {
-            return Ok(next.base_offset);
-        }
         match self.how.extent_at_stop {
+            _ if has_shrunk => Ok(next.base_offset),
             Some(_) => Ok(closed.base_offset),
+            None if !was_compacted => Ok(next.base_offset),
             // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
             // even if that causes a needless copy.
             None if next.base_offset > self.how.recovery_point => Ok(next.base_offset),
@@ -646,12 +658,7 @@ impl Opening<'_> {
             return Ok(Some(end));
         }
         let file = last.file()?;
-        let entry = last.index.last().unwrap_or_default();
-        let genuine = match &entry {
-            Some(entry) => last.is_batch_at(&file, entry)?,
-            None => true,
-        };
-        if !genuine {
+        if !index_fits(last)? {
             self.warn(format!(
                 "the index of segment {} does not fit its log and is made anew",
                 last.base_offset
@@ -708,6 +715,7 @@ impl Opening<'_> {
         let flushed = recover::Flushed {
             recovery_point,
             log_start: self.how.log_start,
+            written_to: self.how.extent_at_stop.filter(|_| !self.how.clean).map(|had| had.end),
             lost_power: self.how.lost_power(),
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
@@ -787,6 +795,14 @@ impl Opening<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether the last entry of the offset index points at its batch.
+fn index_fits(segment: &Segment) -> io::Result<bool> {
+    match segment.index.last().unwrap_or_default() {
+        Some(entry) => segment.is_batch_at(&*segment.file()?, &entry),
+        None => Ok(true),
     }
 }
 

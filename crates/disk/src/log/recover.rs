@@ -30,7 +30,7 @@ pub struct Replay {
     pub epochs: Epochs,
     /// The aborted transactions that were found, for the transaction index of the current segment.
     pub aborted: Vec<AbortedTxn>,
-    /// The base offset of the first segment that `walk` could not read to the end.
+    /// The base offset of the first segment in which `walk` has met damage.
     pub broken: Option<Offset>,
     now: Timestamp,
 }
@@ -40,6 +40,8 @@ pub struct Replay {
 pub struct Flushed {
     pub recovery_point: Offset,
     pub log_start: Offset,
+    /// The end of the last batch that was written completely, whether or not it was flushed; `None` if unknown.
+    pub written_to: Option<Offset>,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
 }
@@ -140,6 +142,10 @@ impl Replay {
             header: *header,
             body: &body,
         };
+        // A wrong marker could leave a transaction open for good. The other batches are not read, so they cannot be checked.
+        if !body.is_empty() && !batch.is_intact() {
+            self.broken.get_or_insert(segment.base_offset);
+        }
         // Without an origin no batch is refused, because everything in the log was checked when it was written.
         if let Ok(Verdict::Fresh(change)) = self.producers.check(&batch, &judge) {
             self.aborted.extend(self.producers.apply(change));
@@ -355,13 +361,20 @@ fn scan(segment: &Segment, flushed: Flushed, settings: &LogSettings, replay: &mu
             }
             Scanned::End => break,
             Scanned::Batch { position, .. } | Scanned::Broken { position } => {
-                // Any field may be wrong, even the length, so the next batch is searched byte by byte. If two intact
+                // Any field may be wrong, even the length, so the next batch has to be searched. If two intact
                 // batches contradict each other, the one that continues its predecessor without a gap is right.
                 let trusted = pending.filter(|(_, last)| last.base_offset == outcome.next_offset);
                 scan.skip_to(
                     position,
                     trusted.map_or(outcome.next_offset, |(_, last)| last.next_offset()),
                 );
+                if !scan.has_intact_batch_at(position)? {
+                    // Nothing follows an interrupted write, even if a producer has made its records look like it.
+                    if flushed.written_to == Some(scan.next_offset()) {
+                        break;
+                    }
+                    scan.pass_bad_batch()?;
+                }
                 if !scan.resynchronize()? {
                     break;
                 }

@@ -453,7 +453,8 @@ fn next_intact(
             Scanned::Broken { position } => position,
         };
         follows_damage = true;
-        scan.skip_to(position + 1, expected);
+        scan.skip_to(position, expected);
+        scan.pass_bad_batch()?;
         if !scan.resynchronize()? {
             return Ok(None);
         }

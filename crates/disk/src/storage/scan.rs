@@ -2,7 +2,7 @@
 
 use crate::storage::positioned::{next_data, read_on};
 use ottla_base::blocking::Thread;
-use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE, MAGIC, MAGIC_AT};
+use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT};
 use ottla_base::types::Offset;
 use std::cell::Cell;
 use std::fs::File;
@@ -137,6 +137,38 @@ impl<'a> Scan<'a> {
         Ok(crc == header.crc)
     }
 
+    /// Whether an intact batch with a plausible offset begins at this position.
+    pub fn has_intact_batch_at(&mut self, position: u64) -> io::Result<bool> {
+        if position + HEADER_SIZE as u64 > self.end || !self.have(position, HEADER_SIZE)? {
+            return Ok(false);
+        }
+        let header = BatchHeader::parse(self.slice(position, HEADER_SIZE));
+        let fits = |header: &BatchHeader| header.size().is_some_and(|size| position + size as u64 <= self.end);
+        match header.filter(|header| self.may_be(header) && fits(header)) {
+            Some(header) => self.is_intact(position, &header),
+            None => Ok(false),
+        }
+    }
+
+    /// Moves past the bad batch at the current position, so that `resynchronize` does not search its records. Their values may
+    /// contain batches, too. Without a plausible header this moves by one byte.
+    pub fn pass_bad_batch(&mut self) -> io::Result<()> {
+        let (start, header) = (self.position, self.peek()?);
+        self.position += 1;
+        let Some(header) = header.filter(|header| header.is_plausible(Offset::MIN)) else {
+            return Ok(());
+        };
+        // The length may be what is damaged. The checksum does not cover it, and then fits the bytes up to the next batch.
+        if self.resynchronize()? {
+            let length = i32::try_from(self.position - start).map_or(0, |size| size - LOG_OVERHEAD as i32);
+            if self.is_intact(start, &BatchHeader { length, ..header })? {
+                return Ok(());
+            }
+        }
+        self.position = self.end.min(start + header.size().unwrap_or(1) as u64);
+        Ok(())
+    }
+
     /// Searches for the next intact batch after damage. Returns `false` if there is none.
     pub fn resynchronize(&mut self) -> io::Result<bool> {
         let mut at = self.position;
@@ -155,14 +187,7 @@ impl<'a> Scan<'a> {
             if at + HEADER_SIZE as u64 > self.end || !self.have(at, HEADER_SIZE)? {
                 break;
             }
-            let header = BatchHeader::parse(self.slice(at, HEADER_SIZE));
-            let candidate = header.filter(|header| {
-                let size = header.size().unwrap_or(0) as u64;
-                self.may_be(header) && at + size <= self.end
-            });
-            if let Some(header) = candidate
-                && self.is_intact(at, &header)?
-            {
+            if self.has_intact_batch_at(at)? {
                 self.position = at;
                 return Ok(true);
             }

@@ -356,7 +356,8 @@ impl Segment {
                     }
                 }
                 Scanned::Batch { position, .. } | Scanned::Broken { position } => {
-                    scan.skip_to(position + 1, next_offset.max(offset));
+                    scan.skip_to(position, next_offset.max(offset));
+                    scan.pass_bad_batch()?;
                     let next = if scan.resynchronize()? { scan.peek()? } else { None };
                     let damage = Damage {
                         from: position,

@@ -4,6 +4,8 @@ use crate::log::How;
 use crate::log::read::ReadError;
 use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional};
 use ottla_base::record::batch::batches;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
@@ -89,6 +91,29 @@ fn recovery_truncates_an_incomplete_batch_at_the_end() {
         let report = world.reopen(false, Known::flushed_to(0, 3));
         assert_eq!((report.cut_bytes, world.log.end_offset()), (cut as u64, 2), "{cut}");
         assert_eq!(std::fs::metadata(&path).unwrap().len(), 2 * batch as u64);
+    }
+}
+
+#[test]
+fn batches_in_the_value_of_a_torn_or_damaged_batch_do_not_count() {
+    for is_torn in [true, false] {
+        let mut world = World::new();
+        world.fill(1);
+        let mut made_up = batch(&[NOW], 10).to_vec();
+        made_up[..8].copy_from_slice(&1i64.to_be_bytes());
+        let mut outer = BatchBuilder::new(BatchSpec::default());
+        outer.push(NOW, None, Some(&[&made_up[..], &[7; 100]].concat()), &[]);
+        world.append(&outer.finish(Compression::NONE)).unwrap();
+        let (path, size) = (world.path(&format!("{FIRST}.log")), world.log.size());
+        if is_torn {
+            let file = OpenOptions::new().write(true).open(&path).unwrap();
+            file.set_len(size - 50).unwrap();
+        } else {
+            flip(&path, size - 50, 1);
+        }
+        world.reopen(false, Known::flushed_to(if is_torn { 1 } else { 2 }, 1));
+        assert_eq!(world.log.end_offset(), if is_torn { 1 } else { 2 });
+        assert_eq!(world.read_from(1).unwrap_or_default(), [0; 0], "torn: {is_torn}");
     }
 }
 

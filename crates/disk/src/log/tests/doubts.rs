@@ -1,7 +1,7 @@
 //! A replica claims only records that it has. Missing or damaged ones are copied again from another replica.
 
 use crate::log::tests::compacting::{compacted, record, spec};
-use crate::log::tests::world::{Known, NOW, TOPIC_ID, World, batch_of, marker};
+use crate::log::tests::world::{Known, NOW, TOPIC_ID, World, batch_of, marker, transactional, unverified};
 use crate::log::{How, Log, LogLocation};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
@@ -188,6 +188,21 @@ fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_
 }
 
 #[test]
+fn losses_in_segments_of_deleted_records_do_not_make_a_log_doubtful() {
+    let mut stopped = stopped(false, false);
+    let logs = stopped.logs();
+    halve(&logs[0]);
+    let known = Known {
+        log_start: 20,
+        replicated: true,
+        ..Known::flushed_to(COUNT, COUNT)
+    };
+    stopped.world.reopen(false, known);
+    assert_eq!(stopped.world.log.doubtful_from(), None);
+    assert_eq!(stopped.world.read_from(20).unwrap(), Vec::from_iter(20..COUNT));
+}
+
+#[test]
 fn a_lost_page_in_which_the_log_starts_leaves_no_hole() {
     let mut stopped = stopped(false, false);
     lose_page(&stopped.logs()[0], 1);
@@ -370,24 +385,64 @@ fn a_flushed_segment_of_a_compacted_log_is_missed_after_a_power_failure() {
 }
 
 #[test]
-fn a_compacted_log_that_loses_its_empty_first_segment_is_copied_again() {
+fn a_flushed_segment_of_a_compacted_log_that_ends_with_an_earlier_batch_is_missed_after_a_power_failure() {
     let mut world = compacted();
-    for _ in 0..60 {
-        world.put("same", Some("a value of some length"));
+    for key in 0..60 {
+        world.put(&format!("key-{key}"), Some("a value of some length"));
     }
-    world.roll_and_clean();
-    let first = "00000000000000000000";
-    assert_eq!(std::fs::read(world.path(&format!("{first}.log"))).unwrap(), []);
+    world.log.flush(world.log.end_offset(), NOW).unwrap();
     let known = Known {
         replicated: true,
-        extent_at_stop: Some(world.log.current_extent()),
-        ..world.stop()
+        ..Known::flushed_to(60, 60)
     };
-    for name in world.names().iter().filter(|name| name.starts_with(first)) {
-        std::fs::remove_file(world.path(name)).unwrap();
-    }
-    world.reopen(true, known);
+    let first_batch = world.all_batches()[0].len() as u64;
+    let file = File::options().write(true).open(world.path("00000000000000000000.log"));
+    file.unwrap().set_len(first_batch).unwrap();
+    world.reopen(false, known);
     assert_eq!(world.log.doubtful_from(), Some(0));
+}
+
+#[test]
+fn a_truncation_that_replays_a_damaged_marker_makes_the_log_doubtful() {
+    let world = World::new();
+    world.log.append(&transactional(5, 0, 0), &unverified(), NOW).unwrap();
+    let marker_at = world.log.size();
+    world
+        .log
+        .append(&marker(5, 0, true), &How::coordinator(0), NOW)
+        .unwrap();
+    world.fill(2);
+    let file = File::options().write(true).open(world.path("00000000000000000000.log"));
+    // The last byte of the producer id.
+    file.unwrap().write_all_at(&[6], marker_at + 50).unwrap();
+    world.log.truncate_to(3, NOW).unwrap();
+    assert_eq!(world.log.doubtful_from(), Some(0));
+}
+
+#[test]
+fn a_compacted_log_that_loses_its_empty_first_segment_is_copied_again() {
+    for loses_list in [false, true] {
+        let mut world = compacted();
+        for _ in 0..60 {
+            world.put("same", Some("a value of some length"));
+        }
+        world.roll_and_clean();
+        let first = "00000000000000000000";
+        assert_eq!(std::fs::read(world.path(&format!("{first}.log"))).unwrap(), []);
+        let known = Known {
+            replicated: true,
+            extent_at_stop: Some(world.log.current_extent()),
+            ..world.stop()
+        };
+        for name in world.names().iter().filter(|name| name.starts_with(first)) {
+            std::fs::remove_file(world.path(name)).unwrap();
+        }
+        if loses_list {
+            std::fs::remove_file(world.path(".ottla_segments")).unwrap();
+        }
+        world.reopen(true, known);
+        assert_eq!(world.log.doubtful_from(), Some(0), "list lost: {loses_list}");
+    }
 }
 
 #[test]
