@@ -70,7 +70,7 @@ impl Partition {
     }
 
     /// Whether this fetch repeats a recent one, and the committed records in `range` are damaged.
-    pub(super) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
+    pub(crate) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
         is_repeated
             && self.has_followers_in_sync()
@@ -83,11 +83,12 @@ impl Partition {
         self.held().expects_followers(&self.brokers)
     }
 
-    /// The log, for every reader that is not a follower. Fails while it has a hole and a complete replica may take over soon,
+    /// The log, for every reader that is not a follower. Fails while it has a hole and a complete replica leads or may take over soon,
     /// because a reader would pass over a missing segment without an error.
     pub(crate) fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
         let held = self.held();
-        if held.awaits_repair(&self.brokers) {
+        let is_doubtful_follower = !held.role.leads && held.log.doubtful_from().is_some();
+        if is_doubtful_follower || held.awaits_repair(&self.brokers) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(held.log.clone())
@@ -134,7 +135,9 @@ fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
     let slice = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()).ok();
     let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
     let is_too_new = |epoch| log.latest_epoch().is_some_and(|latest| epoch > latest);
-    batches(&bytes).any(|batch| !batch.is_intact() || is_too_new(batch.header.leader_epoch))
+    // The read returns at least one complete batch. Among the latest batches it does not look at the header.
+    let has_no_header = !bytes.is_empty() && batches(&bytes).next().is_none();
+    has_no_header || batches(&bytes).any(|batch| !batch.is_intact() || is_too_new(batch.header.leader_epoch))
 }
 
 #[cfg(test)]
@@ -188,6 +191,8 @@ mod tests {
         let file = std::fs::File::options().write(true).open(path).unwrap();
         file.write_all_at(b"?", log.size() - 2).unwrap();
         assert!(is_damaged(&log, 0, 1_000));
+        file.write_all_at(&vec![0; log.size() as usize], 0).unwrap();
+        assert!(is_damaged(&log, 0, 1_000), "only zeros");
     }
 
     #[test]
@@ -204,6 +209,15 @@ mod tests {
             assert!(!partition.step_aside(0).unwrap());
             assert_eq!(partition.held().accepts_writes(&partition.brokers), !lacks_records);
         }
+    }
+
+    #[test]
+    fn consumers_cannot_read_from_a_follower_that_lacks_records() {
+        let (_folder, partition) = partition();
+        partition.follow_metadata(&metadata::Partition::new(0, vec![2, 1], vec![Uuid::ONE; 2], vec![2]));
+        assert!(partition.log_for_clients().is_ok());
+        partition.log().doubt_end();
+        assert!(partition.log_for_clients().is_err());
     }
 
     #[test]

@@ -144,6 +144,10 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     let Some(range) = slice.range.as_ref().filter(|_| !headers.is_empty()) else {
         return Ok(Attempt::Nothing);
     };
+    // A consumer releases a batch with a wrong checksum, until it has been delivered too often.
+    if lease.replica.is_stuck_at_damage(&log, wanted.start, range) {
+        return Err(failed(ReadError::Corrupt).into());
+    }
     let spans = spans(&log, &slice, &headers, limits.settings.reads_committed)?;
     // If this broker became a follower meanwhile, its log may have other records now.
     lease.check_leadership()?;
