@@ -5,7 +5,7 @@
 //! requests, and learns from the fetches of its followers where their logs end. If one of them has all its records and
 //! more, it adds that one to the ISR and reports its own log as lost (`placements.rs`), and the controller elects the other
 //! one. Otherwise it begins to serve. Followers that stay away for `replica.lag.time.max.ms` are not waited for, unless their
-//! broker was running and the leader could not accept `acks=all` without them.
+//! broker was running and too few others have shown their logs.
 //!
 //! A later leader epoch does not prove that a follower has all records of an earlier one. So the leader's refusal names the
 //! end of its log, and a follower that has it names the leader's last epoch in its next fetch (`answer_comparison`).
@@ -85,13 +85,19 @@ impl Comparison {
     fn new(log: &Log, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
         let end = log.end_as_leader();
         let certain = log.lost_end().or(log.doubtful_from()).unwrap_or(end);
+        let start = log.log_start().min(certain);
         let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
         Comparison {
             leader_epoch,
             epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
             end,
-            start: log.log_start().min(certain),
-            high_watermark: log.high_watermark().min(certain),
+            start,
+            // The files of a doubtful log may come from a copy, and have other records than those that the checkpoint means.
+            high_watermark: if log.doubtful_from().is_some() {
+                start
+            } else {
+                log.high_watermark()
+            },
             is_empty: last_epoch.is_none(),
             has_hole: certain < end,
             began,
@@ -277,11 +283,11 @@ impl Partition {
         let common_end = common.map_or(theirs.end, |(_, end)| end.min(theirs.end));
         let is_prefix = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
         // If a later leader has committed other records in their place, the leader's last ones were never committed. That
-        // happens if its files were restored from a copy.
-        let is_overruled = (committed..theirs.end).contains(&common_end)
+        // happens if its files were restored from a copy. Compaction may also have left no batch of the leader's last epoch here.
+        let is_overruled = committed <= common_end
             && log.high_watermark() > common_end
             && log
-                .epoch_at(common_end)
+                .epoch_at(log.high_watermark() - 1)
                 .is_some_and(|later| theirs.epoch < later && later < epoch);
         // This replica may be in the middle of a copy. If it is elected, it takes its spares back.
         let is_whole = log.doubtful_from().is_none_or(|from| from >= log.end_offset());
@@ -394,7 +400,9 @@ impl Partition {
         let verdict = comparison.verdict(leader.follower_ids().len(), now, longest_ms, |fetch| {
             fetch.may_join(&active)
         });
-        let awaited = comparison.indispensable(settings.min_insync_replicas.saturating_sub(1), |id| {
+        // At least one, because the time may have run out only because this broker was too busy to answer fetches.
+        let witnesses = settings.min_insync_replicas.saturating_sub(1).max(1);
+        let awaited = comparison.indispensable(witnesses, |id| {
             leader.has_follower(id) && self.brokers.is_registered(id)
         });
         let (Verdict::Serve, Some(awaited), false) = (&verdict, awaited, settings.unclean_leader_election) else {

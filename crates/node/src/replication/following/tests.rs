@@ -437,15 +437,49 @@ fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
 }
 
 #[test]
-fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
-    let folder = Scratch::make().unwrap();
-    let partition = returning(&folder, false);
+fn a_follower_without_the_last_epoch_of_the_leader_is_ahead_if_it_has_committed_a_later_one() {
+    for (high_watermark, named_epoch) in [(6, 1), (1, 2)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, true);
+        let log = partition.log();
+        for (offset, epoch) in [(1, 0), (5, 2)] {
+            log.append_as_follower(&record_of_epoch(offset, epoch), epoch, 0)
+                .unwrap();
+        }
+        log.advance_high_watermark(high_watermark);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 3,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+        });
+        let theirs = Diverging {
+            epoch: 1,
+            end: 2,
+            log_start: 0,
+        };
+        assert_eq!(
+            partition.answer_comparison(3, theirs, 2).unwrap().last_epoch,
+            named_epoch
+        );
+    }
+}
+
+/// Like `returning`, for a replica that a reassignment adds.
+fn being_added(folder: &Scratch) -> Partition {
+    let partition = returning(folder, false);
     partition.follow_metadata(&metadata::Partition {
         leader: LEADER,
         leader_epoch: 1,
         adding: vec![OWN],
         ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
     });
+    partition
+}
+
+#[test]
+fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
+    let folder = Scratch::make().unwrap();
+    let partition = being_added(&folder);
     let flushed = [1, 2, 3].map(|offset| {
         let fetched = Fetched {
             records: record_at(offset),
@@ -461,13 +495,7 @@ fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
 #[test]
 fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed() {
     let folder = Scratch::make().unwrap();
-    let partition = returning(&folder, false);
-    partition.follow_metadata(&metadata::Partition {
-        leader: LEADER,
-        leader_epoch: 1,
-        adding: vec![OWN],
-        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
-    });
+    let partition = being_added(&folder);
     let fetched = |offset| Fetched {
         records: record_at(offset),
         high_watermark: 3,
