@@ -475,9 +475,11 @@ impl Controller {
                 ..Default::default()
             });
         };
+        // Unlike in Kafka, it also leaves the eligible leader replicas, so that no partition waits for it.
         let comings = BrokerTransition {
             leaves: Some(broker_id),
-            ..BrokerTransition::default()
+            crashed: Some(broker_id),
+            joins: None,
         };
         let mut records = self.change_matching(comings, |partition| {
             partition.isr.contains(&broker_id) || partition.eligible_leaders.contains(&broker_id)

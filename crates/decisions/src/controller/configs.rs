@@ -529,6 +529,17 @@ mod tests {
     }
 
     #[test]
+    fn an_unregistered_broker_is_not_eligible() {
+        let mut world = World::with_brokers(2);
+        let topic = world.assigned_topic("a", &[&[0, 1]]);
+        assert_eq!(alter(&mut world, 2, "a", &[("min.insync.replicas", 0, Some("2"))]).0, 0);
+        world.fence(0);
+        let request = ottla_schema::unregister_broker_request::UnregisterBrokerRequest { broker_id: 0 };
+        world.run(|controller, _| controller.unregister_broker(&request));
+        assert!(!world.image().partition(topic, 0).unwrap().may_be_elected(0));
+    }
+
+    #[test]
     fn a_leader_that_may_commit_alone_ends_the_eligibility_of_the_others() {
         let mut world = World::with_brokers(2);
         let topic = world.assigned_topic("a", &[&[0, 1]]);

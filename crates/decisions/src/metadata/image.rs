@@ -207,7 +207,7 @@ impl Image {
     }
 
     /// Whether the controller keeps track of eligible leader replicas (ELR, KIP-966).
-    pub(crate) fn elr_enabled(&self) -> bool {
+    pub fn elr_enabled(&self) -> bool {
         self.feature(feature::ELIGIBLE_LEADER_REPLICAS) >= 1
     }
 

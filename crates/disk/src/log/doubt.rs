@@ -55,7 +55,7 @@ impl Log {
         self.is_end_unproven.load(Ordering::Relaxed)
     }
 
-    /// Call this for a new log that may take the place of a lost one.
+    /// Call this at the start if the log may have taken the place of a longer one.
     pub fn note_unproven_end(&self) {
         self.is_end_unproven.store(true, Ordering::Relaxed);
     }

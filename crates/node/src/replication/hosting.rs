@@ -161,6 +161,7 @@ impl Hosting {
         self.settle_losses(&Vec::from_iter(report.doubtful.extract_if(.., is_alone)));
         self.remember_losses(&report.doubtful);
         self.create_missing(&known, &report.doubtful, now);
+        self.look_for_backup(image);
         for warning in &report.warnings {
             warn!("{warning}");
         }
@@ -204,6 +205,24 @@ impl Hosting {
                 {
                     log.note_unproven_end();
                 }
+            }
+        }
+    }
+
+    /// A log dir whose clean stop is older than the last registration was restored from a backup. Without eligible leader replicas
+    /// the controller does not mind that, so its logs are compared with the others before they lead alone.
+    fn look_for_backup(&self, image: &Image) {
+        let Some(before) = image.broker(self.node_id).filter(|_| !image.elr_enabled()) else {
+            return;
+        };
+        for hosted in self.dirs.all() {
+            if hosted
+                .dir
+                .last_stop()
+                .broker_epoch
+                .is_some_and(|epoch| epoch < before.epoch)
+            {
+                hosted.log.note_unproven_end();
             }
         }
     }

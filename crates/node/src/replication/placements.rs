@@ -152,7 +152,9 @@ impl Placements {
         let told = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;
         let is_news = told != Some(directory::LOST);
-        let must_be_kept_out = may_be_elected || (is_news && is_worst && is_last_leader);
+        // The controller cannot elect a last leader that has a new disk. The others must learn that, or they would wait for it.
+        let has_new_disk = own.is_some_and(|log| log.directory != told);
+        let must_be_kept_out = may_be_elected || (is_news && is_last_leader && (is_worst || has_new_disk));
         loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);
@@ -245,6 +247,17 @@ mod tests {
         let untold = placements.untold();
         placements.told(&untold);
         untold.first().map(|placed| placed.directory)
+    }
+
+    #[test]
+    fn a_last_leader_with_a_new_disk_is_reported_as_lost_so_that_others_do_not_wait_for_it() {
+        let mut known = partition(Uuid([12; 16]), NO_LEADER, &[], &[OTHER]);
+        (known.last_known_leaders, known.directories[1]) = (vec![OWN], directory::LOST);
+        let empty = OwnLog {
+            is_empty: true,
+            ..WHOLE
+        };
+        assert_eq!(told_after(&lacking(), &known, empty), Some(directory::LOST));
     }
 
     #[test]
