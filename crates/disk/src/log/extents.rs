@@ -124,6 +124,11 @@ impl Extents {
         state.found.get(&(topic_id, partition)).and_then(Row::extent)
     }
 
+    /// Whether the last process is known not to have had this log.
+    pub fn excludes(&self, topic_id: Uuid, partition: PartitionId) -> bool {
+        self.is_intact && !self.state.lock().found.contains_key(&(topic_id, partition))
+    }
+
     /// Assigns a row to a log that was opened. Returns `None` if the file cannot grow; the extent of that log is then
     /// unknown after a crash.
     pub fn claim(&self, topic_id: Uuid, partition: PartitionId) -> Option<OwnExtent> {

@@ -92,7 +92,7 @@ impl FoundFolder {
     /// For a folder without a topic id: whether the notes of the last process show that it is not the log of this topic.
     fn is_of_older_topic(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let Some(had) = self.extent_at_stop(key, topic_id) else {
-            return Ok(false);
+            return Ok(!self.dir.last_stop.clean && self.dir.extents.excludes(topic_id, self.partition));
         };
         let closed_id = self.checkpoints.closed_ids.get(key);
         let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();

@@ -1047,6 +1047,21 @@ fn records_in_a_folder_with_an_empty_topic_id_do_not_enter_a_log_that_was_empty_
 }
 
 #[test]
+fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had_another_topic_in_it() {
+    for (topic_id, strays) in [(TOPIC_ID, 0), (Uuid([9; 16]), 1)] {
+        let (broker, _) = Broker::start().restart(true);
+        let made = broker
+            .dirs
+            .get_or_create(("t", 0), topic_id, Choice::FewestLogs, settings(), NOW);
+        drop(made.unwrap());
+        broker.dirs.begin(Uuid::ONE);
+        broker.fill(0, 3);
+        std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
+        assert_eq!(broker.restart(false).1.strays.len(), strays);
+    }
+}
+
+#[test]
 fn a_topic_can_be_created_again_before_its_move_is_finished() {
     let broker = Broker::start();
     broker.create(0);
