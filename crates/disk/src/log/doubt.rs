@@ -110,6 +110,7 @@ impl Log {
                     error!("{} was deleted while it was in use", path.display());
                     // Retention judges it by this time. If that cannot be set, it only deletes the segment later.
                     let _ = next.metadata().and_then(|next| file.set_modified(next.modified()?));
+                    pair[0].forget_deleted_indexes();
                     has_replaced = true;
                 }
             }

@@ -236,6 +236,14 @@ impl Producers {
         })
     }
 
+    /// Ends the open transaction of a producer whose marker is damaged.
+    pub fn end_without_marker(&mut self, id: ProducerId) {
+        let producer = self.known.get_mut(&id);
+        if let Some(first) = producer.and_then(|producer| producer.txn_first_offset.take()) {
+            self.ongoing.remove(&first);
+        }
+    }
+
     /// First offsets and producer ids of all open transactions.
     pub fn ongoing(&self) -> impl Iterator<Item = (Offset, ProducerId)> {
         self.ongoing.iter().map(|(first, id)| (*first, *id))

@@ -108,7 +108,7 @@ impl ReadError {
         match self {
             ReadError::OutOfRange { .. } => false,
             ReadError::Corrupt => true,
-            ReadError::Io(error) => is_bad_sector(error),
+            ReadError::Io(error) => is_bad_sector(error) || error.kind() == io::ErrorKind::InvalidData,
         }
     }
 }

@@ -9,6 +9,7 @@
 use crate::log::epochs::Epochs;
 use crate::log::open::Damaged;
 use crate::log::producers::{Judge, Producers, Verdict};
+use crate::log::replica::aborted_between;
 use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
 use crate::storage::index_builder::IndexBuilder;
@@ -20,7 +21,8 @@ use crate::storage::txn_index::AbortedTxn;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{Offset, Timestamp};
+use ottla_base::types::{Offset, ProducerId, Timestamp};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -32,6 +34,10 @@ pub struct Replay {
     pub aborted: Vec<AbortedTxn>,
     /// The base offset of the first segment in which `walk` has met damage.
     pub broken: Option<Offset>,
+    /// The aborted transactions that the old indexes list from the first damage on; `None` before that.
+    listed: Option<Vec<AbortedTxn>>,
+    /// The producers that had an open transaction before damage, and have written nothing since.
+    may_have_ended: BTreeSet<ProducerId>,
     now: Timestamp,
 }
 
@@ -96,6 +102,8 @@ impl Replay {
             epochs,
             aborted: Vec::new(),
             broken: None,
+            listed: None,
+            may_have_ended: BTreeSet::new(),
             now,
         }
     }
@@ -120,10 +128,36 @@ impl Replay {
         }
     }
 
+    /// Damage may have held markers. Without them, the next marker of each producer would end two transactions. The old transaction
+    /// indexes of `segments`, which begin with the damaged one, still list those that were aborted.
+    fn pass_damage(&mut self, damage: &Damage, segments: &[Arc<Segment>]) {
+        // An index that cannot be read tells nothing, like a missing one.
+        let read = || aborted_between(segments, damage.first_offset, Offset::MAX).unwrap_or_default();
+        let listed = self.listed.get_or_insert_with(read).iter();
+        for lost in listed.filter(|listed| (damage.first_offset..damage.next_offset).contains(&listed.last_offset)) {
+            self.producers.end_without_marker(lost.producer_id);
+            self.aborted.push(*lost);
+        }
+        self.may_have_ended.extend(self.producers.ongoing().map(|(_, id)| id));
+    }
+
+    /// Whether this batch is known to be the first of a transaction.
+    fn begins_transaction(&self, header: &BatchHeader) -> bool {
+        let (id, mut listed) = (header.producer_id, self.listed.iter().flatten());
+        let has_new_epoch = self
+            .producers
+            .get(id)
+            .is_some_and(|known| known.epoch < header.producer_epoch);
+        !header.is_control() && (has_new_epoch || listed.any(|listed| listed.first_offset == header.base_offset))
+    }
+
     fn batch(&mut self, segment: &Segment, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.epochs.learn(header, segment.base_offset);
         if !header.has_producer_id() {
             return Ok(());
+        }
+        if self.may_have_ended.remove(&header.producer_id) && self.begins_transaction(header) {
+            self.producers.end_without_marker(header.producer_id);
         }
         let size = header.size().unwrap_or(HEADER_SIZE);
         let mut body = Vec::new();
@@ -303,7 +337,12 @@ pub fn scan_all(
             // Writes a producer snapshot for each segment, because the next recovery may begin at any of them.
             producer_snapshot::write(&segment.snapshot_path(), &replay.producers.to_snapshot())?;
         }
-        let mut outcome = scan(segment, flushed, settings, replay)?;
+        let source = Source {
+            segment,
+            with_later: segments.get(index..).unwrap_or_default(),
+            flushed,
+        };
+        let mut outcome = scan(source, settings, replay)?;
         if let Some(next) = segments.get(index + 1)
             && outcome.is_torn()
             && outcome.next_offset < next.base_offset
@@ -311,7 +350,11 @@ pub fn scan_all(
             let rest = outcome.rest(next.base_offset);
             outcome.ends_log |= ends_before(segment, &rest, flushed)?
                 || (flushed.excludes(&rest) && ends_within_a_batch(segment, &outcome)?);
+            if !outcome.ends_log {
+                replay.pass_damage(&rest, source.with_later);
+            }
         }
+        outcome.aborted = std::mem::take(&mut replay.aborted);
         let ends_log = outcome.ends_log;
         outcomes.push(outcome);
         if ends_log {
@@ -331,8 +374,18 @@ fn drop_from(segments: &mut Vec<Arc<Segment>>, first: usize) -> io::Result<u64> 
     Ok(dropped)
 }
 
+/// A segment that is being scanned.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    segment: &'a Segment,
+    /// This segment and all after it.
+    with_later: &'a [Arc<Segment>],
+    flushed: Flushed,
+}
+
 /// Verifies every batch of one segment, and feeds the good ones to `replay` and to new indexes. Changes no file.
-fn scan(segment: &Segment, flushed: Flushed, settings: &LogSettings, replay: &mut Replay) -> io::Result<Outcome> {
+fn scan(source: Source<'_>, settings: &LogSettings, replay: &mut Replay) -> io::Result<Outcome> {
+    let Source { segment, flushed, .. } = source;
     let file = segment.file()?;
     let length = file.metadata()?.len();
     will_read_sequentially(&file);
@@ -357,7 +410,7 @@ fn scan(segment: &Segment, flushed: Flushed, settings: &LogSettings, replay: &mu
                 let agreed = pending
                     .replace((position, header))
                     .filter(|(_, before)| before.agrees_with(&header));
-                outcome.take(segment, agreed, flushed, replay)?;
+                outcome.take(source, agreed, replay)?;
             }
             Scanned::End => break,
             Scanned::Batch { position, .. } | Scanned::Broken { position } => {
@@ -382,39 +435,33 @@ fn scan(segment: &Segment, flushed: Flushed, settings: &LogSettings, replay: &mu
                 let agreed = pending
                     .take()
                     .filter(|(_, last)| next.is_some_and(|next| last.agrees_with(&next)));
-                outcome.take(segment, agreed, flushed, replay)?;
+                outcome.take(source, agreed, replay)?;
             }
         }
     }
     if !outcome.ends_log {
-        outcome.take(segment, pending, flushed, replay)?;
+        outcome.take(source, pending, replay)?;
     }
-    outcome.aborted = std::mem::take(&mut replay.aborted);
     Ok(outcome)
 }
 
 impl Outcome {
     /// Accepts a good batch. The bytes between it and the previous good batch are damage, or the log ends before them.
-    fn take(
-        &mut self,
-        segment: &Segment,
-        batch: Option<(u64, BatchHeader)>,
-        flushed: Flushed,
-        replay: &mut Replay,
-    ) -> io::Result<()> {
+    fn take(&mut self, source: Source<'_>, batch: Option<(u64, BatchHeader)>, replay: &mut Replay) -> io::Result<()> {
         let Some((position, header)) = batch else { return Ok(()) };
         if position > self.good_end {
             let damage = Damage {
                 to: position,
                 ..self.rest(header.base_offset)
             };
-            if ends_before(segment, &damage, flushed)? {
+            if ends_before(source.segment, &damage, source.flushed)? {
                 self.ends_log = true;
                 return Ok(());
             }
+            replay.pass_damage(&damage, source.with_later);
             self.damage.push(damage);
         }
-        replay.batch(segment, position, &header)?;
+        replay.batch(source.segment, position, &header)?;
         self.builder.add(position, &header);
         self.good_end = position + header.size().unwrap_or(HEADER_SIZE) as u64;
         self.gap_before_last = Some(self.next_offset).filter(|expected| *expected < header.base_offset);

@@ -113,6 +113,12 @@ impl<const N: usize> EntryFile<N> {
         whole && count.is_ok()
     }
 
+    pub fn forget_if_deleted(&self) {
+        if !self.path().exists() {
+            self.adopt_count(0);
+        }
+    }
+
     /// Uses a file that was just written with this many entries.
     pub fn adopt_count(&self, count: usize) {
         self.count.store(count as u32, Ordering::Release);

@@ -67,10 +67,13 @@ pub(crate) fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: 
 
 /// Unit in which the operating system writes to the disk.
 const PAGE: u64 = 4096;
+/// Unit that a disk writes completely or not at all.
+const SECTOR: usize = 512;
 
 /// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
 /// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
 /// begin at `from`. Records may have zeros, too, so a page that has anything before them counts only with `may_be_torn`.
+/// So does a page that lacks only one of its sectors.
 pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_be_torn: bool) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
@@ -81,14 +84,19 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
         let end = ((at / PAGE + 1) * PAGE).min(size.max(to));
         let length = end.min(to) - at;
         let bytes = &mut page[..length as usize];
+        let is_read = read_at_most(file, bytes, at)? == bytes.len();
         // The next batch may begin within the page, and its offset may begin with zeros.
-        if end < to + LONGER_THAN_IN_A_HEADER && read_at_most(file, bytes, at)? == bytes.len() {
+        if end < to + LONGER_THAN_IN_A_HEADER && is_read {
             let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count() as u64;
             let has_zeroed_offset =
                 at == from && zeros == length && zeros > u64::from(offset.leading_zeros() / 8) && offset > 0;
             if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || has_zeroed_offset {
                 return Ok(true);
             }
+        }
+        let sectors = bytes.get((at.next_multiple_of(SECTOR as u64) - at) as usize..);
+        if may_be_torn && is_read && sectors.unwrap_or_default().as_chunks().0.contains(&[0; SECTOR]) {
+            return Ok(true);
         }
         at = end;
     }

@@ -535,6 +535,13 @@ impl Segment {
         Ok(latest.map_or(self.base_offset, |last| last.saturating_add(1)))
     }
 
+    /// Treats index files that were deleted from outside as empty.
+    pub fn forget_deleted_indexes(&self) {
+        self.index.file.forget_if_deleted();
+        self.time_index.file.forget_if_deleted();
+        self.txn_index.file.forget_if_deleted();
+    }
+
     /// When the `.log` file was last written. Compaction keeps this time.
     pub fn modified(&self) -> io::Result<Timestamp> {
         let since = self.file()?.metadata()?.modified()?.duration_since(UNIX_EPOCH);

@@ -71,21 +71,28 @@ impl TxnIndex {
     }
 
     /// Adds the transactions that overlap `from..until` to `found`. Returns `true` if later segments cannot contain any
-    /// more of them.
+    /// more of them. Fails with `InvalidData` if an entry is damaged or missing.
     pub fn collect(&self, from: Offset, until: Offset, found: &mut Vec<AbortedTxn>) -> io::Result<bool> {
         // The entries are sorted by the offset of their markers, so earlier ones can be skipped.
         let over = self
             .file
             .last_where(|entry| decode(entry).is_some_and(|txn| txn.last_offset < from))?;
+        let (mut next, count) = (over.map_or(0, |(index, _)| index + 1), self.file.count());
         let mut is_last = false;
-        self.file.walk(over.map_or(0, |(index, _)| index + 1), |entry| {
-            let Some(txn) = decode(entry) else { return true };
+        self.file.walk(next, |entry| {
+            let Some(txn) = decode(entry) else { return false };
+            next += 1;
             if txn.last_offset >= from && txn.first_offset < until {
                 found.push(txn);
             }
             is_last = txn.last_stable_offset >= until;
             !is_last
         })?;
+        // A truncation may have removed entries meanwhile.
+        if !is_last && next < count.min(self.file.count()) {
+            let message = format!("entry {next} of {} is damaged", self.file.path().display());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        }
         Ok(is_last)
     }
 }

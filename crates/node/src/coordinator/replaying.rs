@@ -10,8 +10,9 @@ use ottla_base::machine::{Machine, Written};
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{Offset, ProducerId};
-use ottla_disk::log::ReadError;
+use ottla_disk::log::{Log, ReadError};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::panic;
 use std::panic::AssertUnwindSafe;
 use tracing::error;
@@ -84,12 +85,17 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                     if batch.header.base_offset > next && !rest.confirms_gap(next, &batch.header, next == before) {
                         break;
                     }
-                    show(partition, &batch, &mut apply);
+                    let (producer, offset) = (batch.header.producer_id, batch.header.base_offset);
                     if batch.header.is_control() {
-                        open.remove(&batch.header.producer_id);
-                    } else if batch.header.is_transactional() {
-                        open.insert(batch.header.producer_id, false);
+                        open.remove(&producer);
+                    } else if batch.header.is_transactional()
+                        && open.insert(producer, false) == Some(true)
+                        && begins_undecided_or_aborted(&log, offset).map_err(|error| error.to_string())?
+                    {
+                        // The commit marker of the previous transaction was in the damage.
+                        apply(offset, Event::Ended(producer, true));
                     }
+                    show(partition, &batch, &mut apply);
                     next = batch.header.next_offset().min(limit).max(next);
                 }
             }
@@ -143,6 +149,13 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     Ok(())
 }
 
+/// Whether a transaction begins at this offset that is still open or was aborted.
+fn begins_undecided_or_aborted(log: &Log, offset: Offset) -> io::Result<bool> {
+    let aborted = log.aborted_transactions(offset, offset + 1)?;
+    let open = log.ongoing_transactions();
+    Ok(aborted.iter().any(|txn| txn.first_offset == offset) || open.iter().any(|(first, _)| *first == offset))
+}
+
 fn leave_out(partition: &Partition, offset: Offset, why: &str) {
     let (topic, index) = (&partition.topic, partition.index);
     error!("the record at offset {offset} of {topic}-{index} is left out: {why}");
@@ -187,12 +200,12 @@ mod tests {
     use ottla_base::system::Scratch;
     use ottla_base::types::Uuid;
     use ottla_decisions::group::Groups;
-    use ottla_disk::log::{Log, LogLocation};
+    use ottla_disk::log::LogLocation;
     use std::sync::Arc;
 
     #[test]
     fn a_transaction_ends_as_it_did_even_if_its_marker_is_damaged() {
-        for commit in [true, false] {
+        for (commit, goes_on) in [(true, false), (false, false), (true, true), (false, true)] {
             let folder = Scratch::make().unwrap();
             let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
             let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
@@ -216,9 +229,15 @@ mod tests {
                 timestamp: 0,
             };
             log.append_as_follower(&marker.batch(spec(2, 7)), 0, 0).unwrap();
+            let marker_end = log.size() as usize;
+            if goes_on {
+                let mut batch = BatchBuilder::new(spec(3, 7));
+                batch.push(0, None, None, &[]);
+                log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+            }
             let path = log.path().join("00000000000000000000.log");
             let mut bytes = std::fs::read(&path).unwrap();
-            *bytes.last_mut().unwrap() ^= 1;
+            bytes[marker_end - 1] ^= 1;
             std::fs::write(path, bytes).unwrap();
             let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
             let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);

@@ -498,7 +498,7 @@ impl Partition {
             // A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop
             // them.
             let aborted = log.aborted_in(&slice, wanted.offset);
-            let aborted = aborted.map_err(|_| ErrorCode::KafkaStorageError)?;
+            let aborted = aborted.map_err(|error| self.read_failed(error.into(), wanted.offset))?;
             let told = aborted.into_iter().map(|transaction| AbortedTransaction {
                 producer_id: transaction.producer_id,
                 first_offset: transaction.first_offset,

@@ -1,8 +1,9 @@
 //! Recovery after crashes, with lost or damaged index files and flipped bits.
 
-use crate::log::How;
 use crate::log::read::ReadError;
-use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional};
+use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional, unverified};
+use crate::log::{How, Log};
+use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
@@ -390,6 +391,43 @@ fn a_log_whose_files_are_all_garbage_opens_and_reuses_no_flushed_offsets() {
     assert!(matches!(world.read_from(3), Err(ReadError::Corrupt)));
     assert_eq!(world.fill(1), 21);
     assert_eq!(world.read_from(20).unwrap(), [20]);
+}
+
+#[test]
+fn the_next_transaction_does_not_decide_one_whose_marker_is_damaged() {
+    for (commit, next_epoch, next_ends) in [(false, 0, true), (true, 0, true), (false, 1, false), (true, 1, false)] {
+        let mut world = World::new();
+        let append = |batch| world.log.append_as_follower(&batch, 0, NOW).unwrap();
+        let at = |offset: i64, batch: Bytes| Bytes::from([&offset.to_be_bytes(), &batch[8..]].concat());
+        append(at(0, transactional(5, 0, 0)));
+        append(at(1, marker(5, 0, commit)));
+        let marker_end = world.log.size();
+        append(at(2, transactional(5, next_epoch, 1)));
+        if next_ends {
+            append(at(3, marker(5, next_epoch, !commit)));
+        }
+        let state = |log: &Log| (log.aborted_transactions(0, 4).unwrap(), log.ongoing_transactions());
+        let before = state(&world.log);
+        flip(&world.path(&format!("{FIRST}.log")), marker_end - 2, 1);
+        assert_eq!(world.crash().damaged.len(), 1);
+        assert_eq!(state(&world.log), before, "commit: {commit}, epoch: {next_epoch}");
+    }
+}
+
+#[test]
+fn a_transaction_index_that_is_damaged_while_the_log_is_open_is_not_believed() {
+    for is_emptied in [true, false] {
+        let world = World::new();
+        world.log.append(&transactional(5, 0, 0), &unverified(), NOW).unwrap();
+        world
+            .log
+            .append(&marker(5, 0, false), &How::coordinator(0), NOW)
+            .unwrap();
+        let zeros = vec![0; if is_emptied { 0 } else { 34 }];
+        std::fs::write(world.path(&format!("{FIRST}.txnindex")), zeros).unwrap();
+        let read = world.log.aborted_transactions(0, 2);
+        assert!(read.is_err_and(|error| ReadError::from(error).is_damage()));
+    }
 }
 
 #[test]

@@ -176,6 +176,17 @@ fn an_unreplicated_log_ends_before_a_page_that_was_never_flushed() {
 }
 
 #[test]
+fn an_unreplicated_log_ends_before_a_sector_that_was_never_flushed() {
+    let mut stopped = stopped(false, false);
+    let file = File::options().write(true).open(&stopped.logs()[0]).unwrap();
+    file.write_all_at(&[0; 512], PAGE + 1024).unwrap();
+    stopped.world.reopen(false, Known::flushed_to(0, 0));
+    let end = stopped.world.log.end_offset();
+    assert!(end < COUNT);
+    assert_eq!(stopped.world.read_from(0).unwrap(), Vec::from_iter(0..end));
+}
+
+#[test]
 fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_lost() {
     let mut stopped = stopped(true, false);
     lose_page(&stopped.logs()[0], 1);
