@@ -240,7 +240,7 @@ impl Partition {
         }
         // Any other unclean election was asked for, so the missing replicas are not waited for.
         let is_unproven = (was_last_resort || (held.log.is_end_unproven() && !is_unclean)) && known.isr.len() == 1;
-        let is_needed = is_unproven || held.log.doubtful_from().is_some() || held.comparison.is_some();
+        let is_needed = is_unproven || lacks || held.log.doubtful_from().is_some() || held.comparison.is_some();
         if is_needed && known.isr.len() > 1 {
             self.ask_for_restart_if_stuck();
         }
@@ -400,8 +400,9 @@ impl Partition {
         let verdict = comparison.verdict(leader.follower_ids().len(), now, longest_ms, |fetch| {
             fetch.may_join(&active)
         });
-        // At least one, because the time may have run out only because this broker was too busy to answer fetches.
-        let witnesses = settings.min_insync_replicas.saturating_sub(1).max(1);
+        // A leader that is known to lack records needs at least one. Its time may have run out while it was too busy for fetches.
+        let least = usize::from(held.log.doubtful_from().is_some());
+        let witnesses = settings.min_insync_replicas.saturating_sub(1).max(least);
         let awaited = comparison.indispensable(witnesses, |id| {
             leader.has_follower(id) && self.brokers.is_registered(id)
         });
