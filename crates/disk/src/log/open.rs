@@ -257,6 +257,7 @@ impl Opening<'_> {
             Some(until) => {
                 let (producers, snapshot) = self.load(&segments, until, &snapshots)?;
                 let mut replay = Replay::new(producers, epochs, self.how.now);
+                replay.listed_below = self.listed_below(&inventory);
                 let end = self.recover(&mut segments, first_scanned.unwrap_or(0), &mut replay)?;
                 epochs = replay.epochs;
                 (replay.producers, snapshot, end)
@@ -715,7 +716,8 @@ impl Opening<'_> {
         let flushed = recover::Flushed {
             recovery_point,
             log_start: self.how.log_start,
-            written_to: self.how.extent_at_stop.filter(|_| !self.how.clean).map(|had| had.end),
+            complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
+            is_dense: self.how.is_own && !self.settings.batches.compacted && self.listed.is_none(),
             lost_power: self.how.lost_power(),
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;

@@ -36,7 +36,9 @@ pub struct Replay {
     pub broken: Option<Offset>,
     /// The aborted transactions that the old indexes list from the first damage on; `None` before that.
     listed: Option<Vec<AbortedTxn>>,
-    /// The producers that had an open transaction before damage, and have written nothing since.
+    /// The old indexes are known to list all transactions that were aborted below this offset.
+    pub listed_below: Offset,
+    /// The producers with an open transaction whose COMMIT marker may have been in damage.
     may_have_ended: BTreeSet<ProducerId>,
     now: Timestamp,
 }
@@ -46,8 +48,10 @@ pub struct Replay {
 pub struct Flushed {
     pub recovery_point: Offset,
     pub log_start: Offset,
-    /// The end of the last batch that was written completely, whether or not it was flushed; `None` if unknown.
-    pub written_to: Option<Offset>,
+    /// The batches below this offset were written completely, whether or not they were flushed.
+    pub complete_below: Offset,
+    /// Whether the log has no gaps on purpose, so that one after an unflushed segment shows a lost write.
+    pub is_dense: bool,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
 }
@@ -103,6 +107,7 @@ impl Replay {
             aborted: Vec::new(),
             broken: None,
             listed: None,
+            listed_below: 0,
             may_have_ended: BTreeSet::new(),
             now,
         }
@@ -131,9 +136,14 @@ impl Replay {
     /// Damage may have held markers. Without them, the next marker of each producer would end two transactions. The old transaction
     /// indexes of `segments`, which begin with the damaged one, still list those that were aborted.
     fn pass_damage(&mut self, damage: &Damage, segments: &[Arc<Segment>]) {
-        // An index that cannot be read tells nothing, like a missing one.
-        let read = || aborted_between(segments, damage.first_offset, Offset::MAX).unwrap_or_default();
-        let listed = self.listed.get_or_insert_with(read).iter();
+        let listed = self.listed.get_or_insert_with(|| {
+            aborted_between(segments, damage.first_offset, Offset::MAX).unwrap_or_else(|_| {
+                // An index that cannot be read tells nothing.
+                self.listed_below = 0;
+                Vec::new()
+            })
+        });
+        let listed = listed.iter();
         for lost in listed.filter(|listed| (damage.first_offset..damage.next_offset).contains(&listed.last_offset)) {
             self.producers.end_without_marker(lost.producer_id);
             self.aborted.push(*lost);
@@ -141,14 +151,19 @@ impl Replay {
         self.may_have_ended.extend(self.producers.ongoing().map(|(_, id)| id));
     }
 
-    /// Whether this batch is known to be the first of a transaction.
-    fn begins_transaction(&self, header: &BatchHeader) -> bool {
-        let (id, mut listed) = (header.producer_id, self.listed.iter().flatten());
-        let has_new_epoch = self
-            .producers
-            .get(id)
-            .is_some_and(|known| known.epoch < header.producer_epoch);
-        !header.is_control() && (has_new_epoch || listed.any(|listed| listed.first_offset == header.base_offset))
+    /// Call this for a batch of a producer in `may_have_ended`. A marker or a new transaction ends the open one, and only the old
+    /// index tells what was aborted.
+    fn end_before(&mut self, header: &BatchHeader) {
+        let (id, offset) = (header.producer_id, header.base_offset);
+        let mut listed = self.listed.iter().flatten();
+        let aborted = listed.find(|listed| listed.first_offset == offset || listed.last_offset == offset);
+        let known = self.producers.get(id);
+        let has_new_epoch = known.is_some_and(|known| known.epoch < header.producer_epoch);
+        if header.is_control() || has_new_epoch || aborted.is_some() {
+            self.aborted.extend(aborted.filter(|_| header.is_control()));
+            self.producers.end_without_marker(id);
+            self.may_have_ended.remove(&id);
+        }
     }
 
     fn batch(&mut self, segment: &Segment, position: u64, header: &BatchHeader) -> io::Result<()> {
@@ -156,8 +171,8 @@ impl Replay {
         if !header.has_producer_id() {
             return Ok(());
         }
-        if self.may_have_ended.remove(&header.producer_id) && self.begins_transaction(header) {
-            self.producers.end_without_marker(header.producer_id);
+        if header.base_offset < self.listed_below && self.may_have_ended.contains(&header.producer_id) {
+            self.end_before(header);
         }
         let size = header.size().unwrap_or(HEADER_SIZE);
         let mut body = Vec::new();
@@ -344,12 +359,16 @@ pub fn scan_all(
         };
         let mut outcome = scan(source, settings, replay)?;
         if let Some(next) = segments.get(index + 1)
-            && outcome.is_torn()
+            && (outcome.is_torn() || flushed.is_dense)
             && outcome.next_offset < next.base_offset
         {
             let rest = outcome.rest(next.base_offset);
-            outcome.ends_log |= ends_before(segment, &rest, flushed)?
-                || (flushed.excludes(&rest) && ends_within_a_batch(segment, &outcome)?);
+            outcome.ends_log |= if outcome.is_torn() {
+                ends_before(segment, &rest, flushed)?
+                    || (flushed.excludes(&rest) && ends_within_a_batch(segment, &outcome)?)
+            } else {
+                flushed.lost_power && flushed.excludes(&rest)
+            };
             if !outcome.ends_log {
                 replay.pass_damage(&rest, source.with_later);
             }
@@ -422,11 +441,7 @@ fn scan(source: Source<'_>, settings: &LogSettings, replay: &mut Replay) -> io::
                     trusted.map_or(outcome.next_offset, |(_, last)| last.next_offset()),
                 );
                 if !scan.has_intact_batch_at(position)? {
-                    // Nothing follows an interrupted write, even if a producer has made its records look like it.
-                    if flushed.written_to == Some(scan.next_offset()) {
-                        break;
-                    }
-                    scan.pass_bad_batch()?;
+                    scan.pass_bad_batch(flushed.complete_below)?;
                 }
                 if !scan.resynchronize()? {
                     break;

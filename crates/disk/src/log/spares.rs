@@ -454,7 +454,7 @@ fn next_intact(
         };
         follows_damage = true;
         scan.skip_to(position, expected);
-        scan.pass_bad_batch()?;
+        scan.pass_bad_batch(Offset::MAX)?;
         if !scan.resynchronize()? {
             return Ok(None);
         }

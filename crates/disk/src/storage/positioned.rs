@@ -73,10 +73,16 @@ const SECTOR: usize = 512;
 /// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
 /// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
 /// begin at `from`. Records may have zeros, too, so a page that has anything before them counts only with `may_be_torn`.
-/// So does a page that lacks only one of its sectors.
+/// So does a page that lacks only one of its sectors, or the part of a sector from `from` on.
 pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_be_torn: bool) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
+    // With how many zeros the header at `from` may begin.
+    let zeros_of_header = if offset > 0 {
+        u64::from(offset.leading_zeros() / 8)
+    } else {
+        LONGER_THAN_IN_A_HEADER
+    };
     let mut page = vec![0; PAGE as usize];
     let (mut at, size) = (from, file.metadata()?.len());
     while at < to {
@@ -88,14 +94,15 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
         // The next batch may begin within the page, and its offset may begin with zeros.
         if end < to + LONGER_THAN_IN_A_HEADER && is_read {
             let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count() as u64;
-            let has_zeroed_offset =
-                at == from && zeros == length && zeros > u64::from(offset.leading_zeros() / 8) && offset > 0;
+            let has_zeroed_offset = at == from && zeros == length && zeros > zeros_of_header;
             if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || has_zeroed_offset {
                 return Ok(true);
             }
         }
-        let sectors = bytes.get((at.next_multiple_of(SECTOR as u64) - at) as usize..);
-        if may_be_torn && is_read && sectors.unwrap_or_default().as_chunks().0.contains(&[0; SECTOR]) {
+        let before_sector = (at.next_multiple_of(SECTOR as u64) - at) as usize;
+        let (part, sectors) = bytes.split_at_checked(before_sector).unwrap_or_default();
+        let lacks_part = part.iter().all(|byte| *byte == 0) && part.len() as u64 > zeros_of_header;
+        if may_be_torn && is_read && (lacks_part || sectors.as_chunks().0.contains(&[0; SECTOR])) {
             return Ok(true);
         }
         at = end;

@@ -2,6 +2,8 @@
 
 use crate::storage::positioned::{next_data, read_on};
 use ottla_base::blocking::Thread;
+use ottla_base::record::batch::Batch;
+use ottla_base::record::compress::Codec;
 use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT};
 use ottla_base::types::Offset;
 use std::cell::Cell;
@@ -151,22 +153,38 @@ impl<'a> Scan<'a> {
     }
 
     /// Moves past the bad batch at the current position, so that `resynchronize` does not search its records. Their values may
-    /// contain batches, too. Without a plausible header this moves by one byte.
-    pub fn pass_bad_batch(&mut self) -> io::Result<()> {
-        let (start, header) = (self.position, self.peek()?);
+    /// contain batches, too. If its end is unknown, this moves by one byte.
+    ///
+    /// Batches from `complete_below` on may be torn. The length of an earlier one counts only if something confirms it.
+    pub fn pass_bad_batch(&mut self, complete_below: Offset) -> io::Result<()> {
+        let (start, header) = (self.position, self.plausible_header()?);
         self.position += 1;
-        let Some(header) = header.filter(|header| header.is_plausible(Offset::MIN)) else {
+        let Some(header) = header else { return Ok(()) };
+        if self.resynchronize()? && self.has_only_wrong_length(start, header)? {
             return Ok(());
-        };
-        // The length may be what is damaged. The checksum does not cover it, and then fits the bytes up to the next batch.
-        if self.resynchronize()? {
-            let length = i32::try_from(self.position - start).map_or(0, |size| size - LOG_OVERHEAD as i32);
-            if self.is_intact(start, &BatchHeader { length, ..header })? {
-                return Ok(());
-            }
         }
-        self.position = self.end.min(start + header.size().unwrap_or(1) as u64);
+        let end = start + header.size().unwrap_or(1) as u64;
+        self.position = end.min(self.end);
+        if header.base_offset < complete_below && end != self.end && self.plausible_header()?.is_none() {
+            self.position = start + 1;
+        }
         Ok(())
+    }
+
+    fn plausible_header(&mut self) -> io::Result<Option<BatchHeader>> {
+        Ok(self.peek()?.filter(|header| header.is_plausible(Offset::MIN)))
+    }
+
+    /// Whether the batch at `start` really ends at the current position. Its checksum does not cover the length. But a producer can make
+    /// the checksum fit a part of its batch, so all records must be there, too. Compressed ones could be followed by anything.
+    fn has_only_wrong_length(&mut self, start: u64, header: BatchHeader) -> io::Result<bool> {
+        let length = i32::try_from(self.position - start).map_or(0, |size| size - LOG_OVERHEAD as i32);
+        let header = BatchHeader { length, ..header };
+        let body = self
+            .intact_batch(start, &header)?
+            .and_then(|bytes| bytes.get(HEADER_SIZE..));
+        let body = body.filter(|_| header.codec() == Some(Codec::None));
+        Ok(body.is_some_and(|body| Batch { header, body }.look_through(|_| true).is_ok()))
     }
 
     /// Searches for the next intact batch after damage. Returns `false` if there is none.

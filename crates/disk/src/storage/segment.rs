@@ -357,7 +357,7 @@ impl Segment {
                 }
                 Scanned::Batch { position, .. } | Scanned::Broken { position } => {
                     scan.skip_to(position, next_offset.max(offset));
-                    scan.pass_bad_batch()?;
+                    scan.pass_bad_batch(Offset::MAX)?;
                     let next = if scan.resynchronize()? { scan.peek()? } else { None };
                     let damage = Damage {
                         from: position,
@@ -535,11 +535,11 @@ impl Segment {
         Ok(latest.map_or(self.base_offset, |last| last.saturating_add(1)))
     }
 
-    /// Treats index files that were deleted from outside as empty.
+    /// Treats the offset and the time index as empty if they were deleted from outside. Not so the transaction index, because
+    /// consumers would then get aborted records of earlier segments.
     pub fn forget_deleted_indexes(&self) {
         self.index.file.forget_if_deleted();
         self.time_index.file.forget_if_deleted();
-        self.txn_index.file.forget_if_deleted();
     }
 
     /// When the `.log` file was last written. Compaction keeps this time.
@@ -613,6 +613,9 @@ impl Segment {
         self.damage.write().retain(|damage| damage.from < position);
         self.index.truncate(position as u32)?;
         self.time_index.truncate(offset)?;
+        if position == 0 {
+            self.txn_index.file.forget_if_deleted();
+        }
         self.txn_index.truncate(offset)?;
         let last = self.time_index.last()?;
         let (largest, last_indexed) = self.walk_for_largest(last.unwrap_or(TimeEntry {

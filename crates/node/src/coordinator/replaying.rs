@@ -70,8 +70,8 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     };
     let end = log.end_offset();
     let mut next = log.log_start();
-    // The producers with pending records, and whether damage came after them.
-    let mut open: BTreeMap<ProducerId, bool> = BTreeMap::new();
+    // The producers with pending records, and the offset of the first one.
+    let mut open: BTreeMap<ProducerId, Offset> = BTreeMap::new();
     while next < end {
         let before = next;
         let read = log.read(next, CHUNK_BYTES, true, end);
@@ -85,17 +85,12 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                     if batch.header.base_offset > next && !rest.confirms_gap(next, &batch.header, next == before) {
                         break;
                     }
-                    let (producer, offset) = (batch.header.producer_id, batch.header.base_offset);
-                    if batch.header.is_control() {
-                        open.remove(&producer);
-                    } else if batch.header.is_transactional()
-                        && open.insert(producer, false) == Some(true)
-                        && begins_undecided_or_aborted(&log, offset).map_err(|error| error.to_string())?
-                    {
-                        // The commit marker of the previous transaction was in the damage.
-                        apply(offset, Event::Ended(producer, true));
-                    }
                     show(partition, &batch, &mut apply);
+                    if batch.header.is_control() {
+                        open.remove(&batch.header.producer_id);
+                    } else if batch.header.is_transactional() {
+                        open.entry(batch.header.producer_id).or_insert(batch.header.base_offset);
+                    }
                     next = batch.header.next_offset().min(limit).max(next);
                 }
             }
@@ -125,35 +120,28 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 return Err(format!("no batch at offset {before}"));
             }
             leave_out(partition, before, &format!("its file is damaged up to offset {next}"));
-            // Without their abort markers, pending offsets would be committed by the producer's next transaction.
-            let aborted = log
-                .aborted_transactions(before, next)
-                .map_err(|error| error.to_string())?;
-            for lost in aborted
-                .iter()
-                .filter(|aborted| (before..next).contains(&aborted.last_offset))
-            {
-                apply(lost.last_offset, Event::Ended(lost.producer_id, false));
-                open.remove(&lost.producer_id);
+            // If their markers were in the damage, the next transaction of each producer would decide them, too.
+            for (producer, first) in open.clone() {
+                if let Some(commit) = outcome(&log, (producer, first), next).map_err(|error| error.to_string())? {
+                    apply(next - 1, Event::Ended(producer, commit));
+                    open.remove(&producer);
+                }
             }
-            open.values_mut().for_each(|precedes_damage| *precedes_damage = true);
         }
-    }
-    // If the log knows that such a transaction has ended, its commit marker was in the damage.
-    for (_, ongoing) in log.ongoing_transactions() {
-        open.remove(&ongoing);
-    }
-    for (producer, _) in open.into_iter().filter(|(_, precedes_damage)| *precedes_damage) {
-        apply(end, Event::Ended(producer, true));
     }
     Ok(())
 }
 
-/// Whether a transaction begins at this offset that is still open or was aborted.
-fn begins_undecided_or_aborted(log: &Log, offset: Offset) -> io::Result<bool> {
+/// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is aborted by
+/// a marker at `readable_from` or later.
+fn outcome(log: &Log, (producer, offset): (ProducerId, Offset), readable_from: Offset) -> io::Result<Option<bool>> {
     let aborted = log.aborted_transactions(offset, offset + 1)?;
-    let open = log.ongoing_transactions();
-    Ok(aborted.iter().any(|txn| txn.first_offset == offset) || open.iter().any(|(first, _)| *first == offset))
+    if let Some(aborted) = aborted.iter().find(|aborted| aborted.producer_id == producer) {
+        return Ok((aborted.last_offset < readable_from).then_some(false));
+    }
+    let mut open = log.ongoing_transactions().into_iter();
+    let is_open = open.any(|(first, id)| id == producer && first <= offset);
+    Ok((!is_open).then_some(true))
 }
 
 fn leave_out(partition: &Partition, offset: Offset, why: &str) {

@@ -1,6 +1,7 @@
 //! Finds transaction indexes that were lost or damaged, and rebuilds them while a log is opened.
 
 use crate::log::epochs::Epochs;
+use crate::log::extents::Extent;
 use crate::log::inventory::Inventory;
 use crate::log::open::Opening;
 use crate::log::producers::Producers;
@@ -15,6 +16,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 impl Opening<'_> {
+    /// The offset below which the transaction indexes are known to list all aborted transactions.
+    pub(super) fn listed_below(&self, inventory: &Inventory) -> Offset {
+        let are_whole = |had: &Extent| inventory.listed_aborted() >= had.aborted;
+        self.how.extent_at_stop.filter(are_whole).map_or(0, |had| had.end)
+    }
+
     /// Finds closed segments that should have a transaction index but have none.
     pub(super) fn check_lists(
         &mut self,

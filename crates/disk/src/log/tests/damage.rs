@@ -119,6 +119,17 @@ fn batches_in_the_value_of_a_torn_or_damaged_batch_do_not_count() {
 }
 
 #[test]
+fn a_wrong_length_before_another_damaged_batch_does_not_end_a_flushed_log() {
+    let mut world = World::new();
+    world.fill(12);
+    let (path, batch) = (world.path(&format!("{FIRST}.log")), world.log.size() / 12);
+    flip(&path, batch + 9, 1);
+    flip(&path, 2 * batch + 100, 1);
+    world.reopen(false, Known::flushed_to(12, 12));
+    assert_eq!(world.read_from(3).unwrap(), Vec::from_iter(3..12));
+}
+
+#[test]
 fn a_corrupt_batch_becomes_unreadable_but_later_batches_are_kept() {
     // Changes one field of the second batch: the value, the length, the offset (a bit higher, much higher, much lower),
     // the epoch, the magic byte, the checksum.
@@ -395,21 +406,30 @@ fn a_log_whose_files_are_all_garbage_opens_and_reuses_no_flushed_offsets() {
 
 #[test]
 fn the_next_transaction_does_not_decide_one_whose_marker_is_damaged() {
-    for (commit, next_epoch, next_ends) in [(false, 0, true), (true, 0, true), (false, 1, false), (true, 1, false)] {
+    // The epoch of the next transaction, whether it has a record, and whether it ends.
+    let next = [(0, true, true), (1, true, false), (1, false, true)];
+    for (commit, (next_epoch, has_record, next_ends)) in next.into_iter().flat_map(|next| [(false, next), (true, next)])
+    {
         let mut world = World::new();
         let append = |batch| world.log.append_as_follower(&batch, 0, NOW).unwrap();
         let at = |offset: i64, batch: Bytes| Bytes::from([&offset.to_be_bytes(), &batch[8..]].concat());
         append(at(0, transactional(5, 0, 0)));
         append(at(1, marker(5, 0, commit)));
         let marker_end = world.log.size();
-        append(at(2, transactional(5, next_epoch, 1)));
+        if has_record {
+            append(at(2, transactional(5, next_epoch, 1)));
+        }
         if next_ends {
-            append(at(3, marker(5, next_epoch, !commit)));
+            append(at(world.log.end_offset(), marker(5, next_epoch, !commit)));
         }
         let state = |log: &Log| (log.aborted_transactions(0, 4).unwrap(), log.ongoing_transactions());
         let before = state(&world.log);
         flip(&world.path(&format!("{FIRST}.log")), marker_end - 2, 1);
-        assert_eq!(world.crash().damaged.len(), 1);
+        let killed = Known {
+            extent_at_stop: Some(world.log.current_extent()),
+            ..world.known()
+        };
+        assert_eq!(world.reopen(false, killed).damaged.len(), 1);
         assert_eq!(state(&world.log), before, "commit: {commit}, epoch: {next_epoch}");
     }
 }
