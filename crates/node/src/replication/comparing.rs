@@ -59,6 +59,7 @@ pub(super) struct Comparison {
 #[derive(Debug, Default)]
 struct Report {
     fetches: u32,
+    first_heard: Option<Uptime>,
     heard: Uptime,
     /// The leader epoch and the offset at which its log ends, if it has named them.
     end: Option<(LeaderEpoch, Offset)>,
@@ -115,7 +116,13 @@ impl Comparison {
         {
             *report = Report::default();
         }
-        (report.fetches, report.heard) = (report.fetches.saturating_add(1), now);
+        // A follower with a later epoch can show more records only once a response has reached it. Kafka's never answer.
+        let may_lack_question = !self.is_empty && epoch > self.epoch && from_negative(fetch.log_start).is_none();
+        let first_heard = *report.first_heard.get_or_insert(now);
+        if !may_lack_question || now - first_heard >= SILENCE_MS {
+            report.fetches = report.fetches.saturating_add(1);
+        }
+        report.heard = now;
         // No checksum covers the epoch of a batch, and no record has the leader's new epoch or a later one yet.
         let is_valid = |epoch: &LeaderEpoch| (0..self.leader_epoch).contains(epoch);
         // Without an epoch, the offset is not that of a log (`BEHIND_ALL_LOGS`).
@@ -500,6 +507,22 @@ mod tests {
             Verdict::Wait => None,
             Verdict::HandOver(fetch) => Some(fetch.id),
             Verdict::Serve => Some(1),
+        }
+    }
+
+    #[test]
+    fn a_follower_with_a_later_epoch_gets_time_to_receive_a_response() {
+        let mut comparison = comparison();
+        answer(&mut comparison, (3, 4, 4, 50), 0);
+        let fetch = FollowerFetch {
+            id: 2,
+            broker_epoch: 1,
+            offset: 200,
+            log_start: 0,
+        };
+        for (now, expected) in [(0, None), (SILENCE_MS, Some(1))] {
+            (0..FETCHES).for_each(|_| comparison.note(5, fetch, Uptime(now)));
+            assert_eq!(next_leader(&comparison, now), expected);
         }
     }
 

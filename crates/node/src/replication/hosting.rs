@@ -212,15 +212,17 @@ impl Hosting {
     /// A log dir whose clean stop is older than the last registration was restored from a backup. Without eligible leader replicas
     /// the controller does not mind that, so its logs are compared with the others before they lead alone.
     fn look_for_backup(&self, image: &Image) {
-        let Some(before) = image.broker(self.node_id).filter(|_| !image.elr_enabled()) else {
+        if image.elr_enabled() {
             return;
-        };
+        }
+        // If the broker was unregistered, any stop may be an old one.
+        let last_epoch = image.broker(self.node_id).map_or(i64::MAX, |before| before.epoch);
         for hosted in self.dirs.all() {
             if hosted
                 .dir
                 .last_stop()
                 .broker_epoch
-                .is_some_and(|epoch| epoch < before.epoch)
+                .is_some_and(|epoch| epoch < last_epoch)
             {
                 hosted.log.note_unproven_end();
             }
