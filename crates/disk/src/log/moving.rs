@@ -253,7 +253,11 @@ impl LogDirs {
 fn follow_cut(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Rejection> {
     match log.take_cut() {
         Offset::MAX => Ok(()),
-        cut => copy.truncate_to(cut, now),
+        cut => {
+            // Even if the copy has not come that far, it has taken over how far the log was compacted.
+            copy.cleaning.cut_to(cut);
+            copy.truncate_to(cut, now)
+        }
     }
 }
 

@@ -373,6 +373,10 @@ pub fn scan_all(
                 replay.pass_damage(&rest, source.with_later);
             }
         }
+        if index + 1 == segments.len() && !outcome.ends_log && outcome.next_offset < flushed.recovery_point {
+            // These offsets are fenced off, too (`settle_all`).
+            replay.pass_damage(&outcome.rest(flushed.recovery_point), source.with_later);
+        }
         outcome.aborted = std::mem::take(&mut replay.aborted);
         let ends_log = outcome.ends_log;
         outcomes.push(outcome);

@@ -435,6 +435,20 @@ fn the_next_transaction_does_not_decide_one_whose_marker_is_damaged() {
 }
 
 #[test]
+fn a_damaged_abort_marker_at_the_end_of_a_flushed_log_still_counts() {
+    let mut world = World::new();
+    world.log.append(&transactional(5, 0, 0), &unverified(), NOW).unwrap();
+    world
+        .log
+        .append(&marker(5, 0, false), &How::coordinator(0), NOW)
+        .unwrap();
+    flip(&world.path(&format!("{FIRST}.log")), world.log.size() - 2, 1);
+    world.reopen(false, Known::flushed_to(2, 2));
+    assert_eq!(world.log.aborted_transactions(0, 2).unwrap().len(), 1);
+    assert_eq!(world.log.ongoing_transactions(), []);
+}
+
+#[test]
 fn a_transaction_index_that_is_damaged_while_the_log_is_open_is_not_believed() {
     for is_emptied in [true, false] {
         let world = World::new();

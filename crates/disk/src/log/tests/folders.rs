@@ -452,6 +452,20 @@ fn moving_a_followers_log_copies_uncommitted_records_and_truncations() {
 }
 
 #[test]
+fn records_that_replace_truncated_ones_during_a_move_do_not_count_as_compacted() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 10);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.set_cleaned_to(Some(8));
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    log.truncate_to(5, NOW).unwrap();
+    broker.fill(0, 10);
+    broker.copy();
+    assert!(broker.finish_move().cleaned_to() <= Some(5));
+}
+
+#[test]
 fn the_copy_of_a_log_is_kept_if_the_log_dir_of_the_original_fails() {
     let broker = Broker::start();
     broker.create(0);
