@@ -111,7 +111,7 @@ const DOORS: &[(&str, &[&str])] = &[
     ("chores", &["controller", "metadata", "replication", "log", "quorum"]),
     ("peers", &["auth", "metadata", "protocol"]),
     ("fetcher", &["metadata", "peers", "replication"]),
-    ("replication", &["log", "metadata"]),
+    ("replication", &["log", "metadata", "protocol"]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
     ("group", &["share", "metadata", "turn"]),
