@@ -238,8 +238,12 @@ impl Producers {
 
     /// Ends the open transaction of a producer whose marker is damaged.
     pub fn end_without_marker(&mut self, id: ProducerId) {
-        let producer = self.known.get_mut(&id);
-        if let Some(first) = producer.and_then(|producer| producer.txn_first_offset.take()) {
+        let Some(producer) = self.known.get_mut(&id) else {
+            return;
+        };
+        // With the time of an earlier marker, the check for hanging transactions would take the next one for this one.
+        producer.last_marker = None;
+        if let Some(first) = producer.txn_first_offset.take() {
             self.ongoing.remove(&first);
         }
     }

@@ -143,8 +143,8 @@ impl Replay {
                 Vec::new()
             })
         });
-        let listed = listed.iter();
-        for lost in listed.filter(|listed| (damage.first_offset..damage.next_offset).contains(&listed.last_offset)) {
+        let offsets = damage.first_offset..damage.next_offset;
+        for lost in listed.iter().filter(|listed| offsets.contains(&listed.last_offset)) {
             self.producers.end_without_marker(lost.producer_id);
             self.aborted.push(*lost);
         }

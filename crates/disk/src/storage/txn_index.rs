@@ -50,11 +50,11 @@ impl TxnIndex {
         self.file.rewrite(&bytes)
     }
 
-    /// Removes transactions whose marker is at `offset` or later.
+    /// Removes transactions whose marker is at `offset` or later. Damaged entries stay, so that readers notice them.
     pub fn truncate(&self, offset: Offset) -> io::Result<()> {
         let kept = self
             .file
-            .last_where(|entry| decode(entry).is_some_and(|txn| txn.last_offset < offset))?;
+            .last_where(|entry| decode(entry).is_none_or(|txn| txn.last_offset < offset))?;
         self.file.truncate(kept.map_or(0, |(index, _)| index + 1))
     }
 

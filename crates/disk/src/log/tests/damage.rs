@@ -446,6 +446,7 @@ fn a_damaged_abort_marker_at_the_end_of_a_flushed_log_still_counts() {
     world.reopen(false, Known::flushed_to(2, 2));
     assert_eq!(world.log.aborted_transactions(0, 2).unwrap().len(), 1);
     assert_eq!(world.log.ongoing_transactions(), []);
+    assert_eq!(world.log.producer(5).unwrap().last_marker, None);
 }
 
 #[test]
@@ -459,6 +460,10 @@ fn a_transaction_index_that_is_damaged_while_the_log_is_open_is_not_believed() {
             .unwrap();
         let zeros = vec![0; if is_emptied { 0 } else { 34 }];
         std::fs::write(world.path(&format!("{FIRST}.txnindex")), zeros).unwrap();
+        if !is_emptied {
+            world.fill(1);
+            world.log.truncate_to(2, NOW).unwrap();
+        }
         let read = world.log.aborted_transactions(0, 2);
         assert!(read.is_err_and(|error| ReadError::from(error).is_damage()));
     }
