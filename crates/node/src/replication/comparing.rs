@@ -291,7 +291,8 @@ impl Partition {
         let is_prefix = common.is_some_and(|(common, end)| common == theirs.epoch && end >= theirs.end);
         // If a later leader has committed other records in their place, the leader's last ones were never committed. That
         // happens if its files were restored from a copy. Compaction may also have left no batch of the leader's last epoch here.
-        let is_overruled = committed <= common_end
+        let is_overruled = common.is_some()
+            && committed <= common_end
             && log.high_watermark() > common_end
             && log
                 .epoch_at(log.high_watermark() - 1)

@@ -461,6 +461,13 @@ fn a_follower_without_the_last_epoch_of_the_leader_is_ahead_if_it_has_committed_
             partition.answer_comparison(3, theirs, 2).unwrap().last_epoch,
             named_epoch
         );
+        let empty = Diverging {
+            epoch: -1,
+            end: 0,
+            log_start: 0,
+        };
+        // The leader would ignore a fetch without an epoch.
+        assert_eq!(partition.answer_comparison(3, empty, 0).unwrap().last_epoch, 2);
     }
 }
 
