@@ -1071,6 +1071,9 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had
         broker.dirs.begin(Uuid::ONE);
         broker.fill(0, 3);
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
+        // On other file systems, a kill cannot be told from a power failure.
+        let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
+        let strays = if knows_mount { strays } else { 0 };
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
 }
