@@ -220,16 +220,28 @@ impl Log {
         end.filter(|end| *end > self.end_offset())
     }
 
+    /// How far the log may reach if this replica is elected in `epoch`. Spares that cannot add a batch do not count. Otherwise
+    /// the replica would win each comparison of logs as a follower, and lose it as the leader.
+    pub fn end_with_spares(&self, epoch: LeaderEpoch) -> Offset {
+        let end = self.end_of_spares().filter(|_| self.has_useful_spares(epoch));
+        end.unwrap_or_else(|| self.end_as_leader())
+    }
+
+    /// A complete copy leaves spares whose last records were never committed. One that cannot be read may have others.
+    fn has_useful_spares(&self, epoch: LeaderEpoch) -> bool {
+        let is_useless = |file| matches!(self.first_in_spare(file, self.end_offset(), epoch), Ok(None));
+        let files = self.sorted_spares();
+        may_take_long(|| !files.iter().all(is_useless))
+    }
+
     /// Puts all that is intact in the spares back into the log, because there is no leader to copy from any more. The log is
     /// doubtful again from there on. After a crash, this continues where it has stopped.
     pub fn take_back_spares(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> Result<(), Rejection> {
+        if !self.has_useful_spares(leader_epoch) {
+            return Ok(());
+        }
         let (files, end) = (self.sorted_spares(), self.end_offset());
         may_take_long(|| {
-            // A complete copy leaves spares whose last records were never committed. One that cannot be read may have others.
-            let is_useless = |file| matches!(self.first_in_spare(file, end, leader_epoch), Ok(None));
-            if files.iter().all(is_useless) {
-                return Ok(());
-            }
             warn!(
                 "{}: the copy was not finished, so its old segments are used from offset {end} on",
                 self.name

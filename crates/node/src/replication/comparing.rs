@@ -309,7 +309,7 @@ impl Partition {
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
         // A log with a hole is still better than an empty one, and so are spares.
         let end = if spares_go_on || theirs.log_start == theirs.end {
-            log.end_of_spares().unwrap_or_else(|| log.end_as_leader())
+            log.end_with_spares(epoch)
         } else {
             standing.end
         };

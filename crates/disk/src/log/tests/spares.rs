@@ -55,6 +55,16 @@ fn only_intact_records_come_from_spares() {
 }
 
 #[test]
+fn spares_that_cannot_add_a_batch_are_not_claimed() {
+    let (world, _) = cut_log();
+    std::fs::write(world.path("00000000000000000015.20.spare"), [0; 1_000]).unwrap();
+    assert_eq!(world.log.end_with_spares(0), COUNT);
+    world.log.take_back_spares(0, NOW).unwrap();
+    assert_eq!(world.log.end_offset(), 15);
+    assert_eq!(world.log.end_with_spares(0), 15);
+}
+
+#[test]
 fn spares_never_fill_the_disk() {
     let (world, _) = cut_log();
     let (_, free) = disk_space(&world.log.path()).unwrap();
