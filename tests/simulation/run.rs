@@ -15,7 +15,7 @@ use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
-use crate::stories::{Layout, OUTAGE, Story};
+use crate::stories::{FULL_STOP, Layout, OUTAGE, Story};
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
@@ -103,8 +103,7 @@ static PANICKED: AtomicBool = AtomicBool::new(false);
 pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     chance::begin(seed);
     let name = story.map_or_else(|| format!("seed {seed}"), |story| story.name.to_owned());
-    let is_outage = seed % 10 == 7 && Focus::of_this_run() == Focus::Partitions;
-    let story = story.or(is_outage.then_some(&OUTAGE));
+    let story = story.or_else(|| story_of(seed));
     let layout = story.map_or_else(|| layout_of(seed), |story| story.layout);
     layout.shape.choose();
     log_dirs::choose(layout.log_dirs);
@@ -153,6 +152,15 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         let _ = std::fs::remove_dir_all(folder);
     }
     if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Some seeds play a story with random details, in place of the usual faults.
+fn story_of(seed: u64) -> Option<&'static Story> {
+    match (Focus::of_this_run(), seed % 10) {
+        (Focus::Partitions, 7) => Some(&OUTAGE),
+        (Focus::Partitions, 8) => Some(&FULL_STOP),
+        _ => None,
+    }
 }
 
 fn layout_of(seed: u64) -> Layout {

@@ -3,10 +3,12 @@
 
 mod controllers;
 mod coordinators;
+mod full_stop;
 mod holes;
 mod outage;
 mod partitions;
 
+pub use full_stop::FULL_STOP;
 pub use outage::OUTAGE;
 
 use crate::admins::Admin;
@@ -74,7 +76,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         holes::ALL,
         coordinators::ALL,
         controllers::ALL,
-        &[OUTAGE],
+        &[OUTAGE, FULL_STOP],
     ]
     .into_iter()
     .flatten()
