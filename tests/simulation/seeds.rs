@@ -36,7 +36,9 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 27] = [
+const RULES_OF_STORIES: [(&str, &str); 29] = [
+    ("AwaitMissing", "last-leader-lacks-end"),
+    ("AwaitMissing", "last-leader-is-restored"),
     ("CheckNewestImage", "slow-coordinator-and-new-topic"),
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),

@@ -123,6 +123,8 @@ impl Clients<'_> {
         if timeout(2 * PATIENCE, all).await.is_err() {
             stage.history.waited_for("the clients do not finish");
         }
+        // Abandoned transactions time out now. Later their markers might reach only the broker that is damaged.
+        sleep(Duration::from_secs(3)).await;
     }
 
     async fn judge(&self) {

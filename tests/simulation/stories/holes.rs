@@ -182,7 +182,7 @@ async fn deletion_beyond_hole(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stop_under_load(stage, partition).await;
     damage(stage, (3, partition), 3, remove);
-    stage.cluster.start(3);
+    stage.serve_alone(3, partition).await;
     stage.write_sized(partition, 1, 100, PATIENCE).await;
     Admin::new(stage.history.clone()).delete_below(partition, 6).await;
     [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));

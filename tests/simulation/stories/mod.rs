@@ -16,6 +16,7 @@ use crate::again;
 use crate::client::Client;
 use crate::cluster::{Cluster, Shape};
 use crate::committers::{Committer, committed};
+use crate::configs::{TOPIC, set_config};
 use crate::controllers::Voters;
 use crate::damage::Damage;
 use crate::history::History;
@@ -131,6 +132,12 @@ impl Stage {
             self.history
                 .wrong(format_args!("{node} cannot lead everything with all others in sync"));
         }
+    }
+
+    /// Starts a last leader that lacks records, and tells it not to wait for the other replicas.
+    async fn serve_alone(&self, node: HostId, partition: Partition) {
+        self.cluster.start(node);
+        set_config(TOPIC, partition.topic.name, "unclean.leader.election.enable", "true").await;
     }
 
     async fn judge(&self, partition: Partition) {

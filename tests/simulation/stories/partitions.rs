@@ -77,6 +77,9 @@ pub const ALL: &[Story] = &[
     story("last-leader-lacks-end", CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::MissingLastSegment))
     }),
+    story("last-leader-is-restored", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks(stage, Damage::OldFolder))
+    }),
     story("last-leader-lacks-logs", CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::MissingLogs))
     }),
@@ -324,7 +327,7 @@ async fn last_leader_lacks_start(stage: &Stage) {
         stage.cluster.stop(broker).await;
     }
     stage.damage(Damage::MissingFirstSegment, 3, "numbers-0");
-    stage.cluster.start(3);
+    stage.serve_alone(3, partition).await;
     // With a record to fetch, the followers get a response while broker 3 still leads.
     stage.write(partition, 1).await;
     [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
@@ -332,10 +335,11 @@ async fn last_leader_lacks_start(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// As before, but the records at the end are gone. Only the replica that stopped second has all of them.
+/// As before, but other records may be gone. Only the replica that stopped second has all of them, and it returns last.
 async fn last_leader_lacks(stage: &Stage, damage: Damage) {
     let partition = NUMBERS.partition(0);
     set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    take_copy(3).await.expect("a copy");
     for broker in [1, 2] {
         stage.write_sized(partition, 10, 4_000, PATIENCE).await;
         stage.cluster.stop(broker).await;
@@ -344,7 +348,8 @@ async fn last_leader_lacks(stage: &Stage, damage: Damage) {
     stage.damage(damage, 3, "numbers-0");
     for broker in [3, 1, 2] {
         stage.cluster.start(broker);
-        sleep(Duration::from_millis(500)).await;
+        // More than twice `replica.lag.time.max.ms`.
+        sleep(Duration::from_secs(10)).await;
     }
     stage.write(partition, 1).await;
     stage.let_lead(3).await;

@@ -43,6 +43,8 @@ pub enum Rule {
     TellDoubt,
     /// Clients of a new leader with a hole in its log wait for a complete replica.
     AwaitRepair,
+    /// A leader that is known to lack records waits for the replicas that may have them, however long they are away.
+    AwaitMissing,
     /// A transaction may add only partitions that are in the image by which its markers are sent.
     CheckNewestImage,
     /// A new leader that may have lost records lets a follower lead that has more.

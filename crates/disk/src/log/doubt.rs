@@ -50,7 +50,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a power failure may have taken the end of the log without a trace.
+    /// Whether a power failure may have taken the end of the log without a trace, or `missing_until` is set.
     pub fn is_end_unproven(&self) -> bool {
         self.is_end_unproven.load(Ordering::Relaxed)
     }
@@ -58,6 +58,28 @@ impl Log {
     /// Call this at the start if the log may have taken the place of a longer one.
     pub fn note_unproven_end(&self) {
         self.is_end_unproven.store(true, Ordering::Relaxed);
+    }
+
+    /// The offset after the last record that the log is known to have lost, if it has neither led nor followed since. Unflushed
+    /// records that a power failure has taken do not count. `Offset::MAX` if the log is an old copy.
+    pub fn missing_until(&self) -> Option<Offset> {
+        Some(self.missing_until.load(Ordering::Relaxed)).filter(|until| *until > 0)
+    }
+
+    /// Sets `missing_until`. After an error it is set only until the next start.
+    pub fn note_missing_until(&self, until: Offset) -> io::Result<()> {
+        self.missing_until.store(until, Ordering::Relaxed);
+        self.note_unproven_end();
+        store_missing_until(&self.folder, until)
+    }
+
+    /// Call this when the log leads or follows. It need not be compared with the other replicas any more.
+    fn accept_end(&self) {
+        self.is_end_unproven.store(false, Ordering::Relaxed);
+        if self.missing_until.swap(0, Ordering::Relaxed) > 0 {
+            // If the file stays, the logs are only compared once more.
+            let _ = replace::remove_if_there(&self.folder.named(folder::MISSING_UNTIL));
+        }
     }
 
     /// Marks the log as doubtful from an offset on, while it is open.
@@ -131,7 +153,7 @@ impl Log {
     /// and has answered.
     pub fn copy_again(&self, now: Timestamp) -> Result<(), Rejection> {
         if self.is_end_unproven() {
-            self.is_end_unproven.store(false, Ordering::Relaxed);
+            self.accept_end();
         }
         let Some(from) = self.doubtful_from() else {
             return Ok(());
@@ -162,7 +184,7 @@ impl Log {
     /// continues from there, as in Kafka, and is no longer doubtful. If there are some, the log stays doubtful:
     /// followers cannot read past the gap, and this replica would later truncate everything written since.
     pub fn lead(&self, now: Timestamp) {
-        self.is_end_unproven.store(false, Ordering::Relaxed);
+        self.accept_end();
         let Some(end) = self.lost_end() else { return };
         warn!(
             "{}: records are missing or damaged from offset {end} on; the log continues from there",
@@ -205,4 +227,8 @@ impl Log {
 /// records may not be copied by then.
 pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
     replace::replace(&folder.named(folder::DOUBTFUL), from.to_string().as_bytes(), true)
+}
+
+pub(super) fn store_missing_until(folder: &Folder, until: Offset) -> io::Result<()> {
+    replace::replace(&folder.named(folder::MISSING_UNTIL), until.to_string().as_bytes(), true)
 }

@@ -37,6 +37,7 @@ pub struct Inventory {
     /// Whether an earlier start ended before it had checked the open transactions.
     pub is_unchecked: bool,
     pub has_power_failure: bool,
+    pub has_missing_until: bool,
     /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion
     /// was under way.
     missing: Vec<Offset>,
@@ -91,6 +92,12 @@ impl Inventory {
     /// Base offset of the first segment at or after `from` whose `.log` file is missing.
     pub fn first_missing(&self, from: Offset) -> Option<Offset> {
         self.missing.iter().copied().filter(|base| *base >= from).min()
+    }
+
+    /// The offsets from `from` up to the next segment that exists.
+    pub fn gap_at(&self, from: Offset) -> Range<Offset> {
+        let next = self.segments.keys().find(|base| **base > from);
+        from..next.copied().unwrap_or(Offset::MAX)
     }
 
     fn list(path: &Path, leftovers: &mut Leftovers) -> io::Result<Inventory> {
@@ -150,6 +157,8 @@ impl Inventory {
             self.is_unchecked = true;
         } else if name == folder::POWER_FAILURE {
             self.has_power_failure = true;
+        } else if name == folder::MISSING_UNTIL {
+            self.has_missing_until = true;
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
             && name != folder::START

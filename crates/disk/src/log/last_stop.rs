@@ -17,11 +17,14 @@ use ottla_base::types::Uuid;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 /// Kafka's marker of a clean shutdown. It contains the broker epoch as JSON.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-/// Its first line identifies the mount and the lock file. Each further line is an incarnation id.
+/// Its first line identifies the mount and the lock file. The second one tells a copy from the original on any mount. Each
+/// further line is an incarnation id.
 const RUNNING: &str = ".ottla_running";
+const CREATED: &str = "created";
 pub(super) const LOCK: &str = ".lock";
 
 /// How many earlier incarnation ids are kept. The controller knows only one of them: a start that crashes before it
@@ -39,6 +42,8 @@ pub struct LastStop {
     pub intact: Vec<Uuid>,
     /// The disk was not mounted again since the last start, so the files are complete even if they were not flushed.
     pub is_same_mount: bool,
+    /// The files were copied from a broker that was running or had crashed, so they may be old.
+    pub is_copy: bool,
     /// Whether Ottla has used this log dir before, and not only Kafka.
     pub known_here: bool,
 }
@@ -50,16 +55,21 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     let known_here = running.is_some();
     let running = running.unwrap_or_default();
     let (origin, incarnations) = running.split_once('\n').unwrap_or_default();
-    let is_same_mount = origin_of(folder).is_some_and(|own| own == origin) && !has_copied_extents(folder);
+    let own = origin_of(folder);
+    let is_same_mount = own.as_deref() == Some(origin) && !has_copied_extents(folder);
     // A clean shutdown has flushed everything, so nothing is lost then either. The ids are still needed: if the broker
     // is killed before it registers again, the controller still knows one of them.
     let is_intact = is_same_mount || clean.is_some();
+    let created = incarnations.lines().next().filter(|line| line.starts_with(CREATED));
+    let has_other_lock = created.is_some_and(|created| created != creation_of(folder));
+    let has_other_extents = !is_same_mount && own.is_some_and(|own| without_extents(&own) == without_extents(origin));
     let incarnations = incarnations.lines().filter_map(Uuid::parse);
     Ok(LastStop {
         clean: clean.is_some(),
         broker_epoch: clean.as_deref().and_then(epoch),
         intact: incarnations.filter(|_| is_intact).collect(),
         is_same_mount,
+        is_copy: clean.is_none() && (has_other_lock || has_other_extents),
         known_here,
     })
 }
@@ -73,6 +83,22 @@ fn origin_of(folder: &Path) -> Option<String> {
     let lock = lock.map(|lock| format!("{:020}.{}.{:09}", lock.ino(), lock.ctime(), lock.ctime_nsec()));
     let extents = std::fs::metadata(folder.join(extents::NAME)).map_or(0, |file| file.ino());
     Some(format!("{mount} {} {extents:020}", lock.unwrap_or_default()))
+}
+
+/// Identifies the lock file by what neither a reboot nor `chown` changes. The inode alone is not enough, because a restored file
+/// often gets the one that was just freed.
+fn creation_of(folder: &Path) -> String {
+    let lock = std::fs::metadata(folder.join(LOCK)).ok();
+    let time = lock
+        .as_ref()
+        .and_then(|lock| lock.created().ok()?.duration_since(UNIX_EPOCH).ok());
+    let inode = lock.map_or(0, |lock| lock.ino());
+    format!("{CREATED} {inode:020}.{:020}", time.unwrap_or_default().as_nanos())
+}
+
+/// The part of an origin that identifies the mount and the lock file.
+fn without_extents(origin: &str) -> Option<&str> {
+    Some(origin.rsplit_once(' ')?.0)
 }
 
 /// Whether the extents file was overwritten by a tool that preserves times. The broker's own writes set both times alike.
@@ -95,12 +121,13 @@ pub fn write_clean(folder: &Path, broker_epoch: i64) -> io::Result<()> {
 
 /// Stores the incarnation id. The file is not flushed, because it is ignored anyway once the disk is mounted again.
 pub fn write_running(folder: &Path, intact: &[Uuid], incarnation: Uuid) -> io::Result<()> {
+    let created = creation_of(folder);
     let Some(origin) = origin_of(folder) else {
-        return replace(&folder.join(RUNNING), b"", false);
+        return replace(&folder.join(RUNNING), format!("\n{created}\n").as_bytes(), false);
     };
     let before = &intact[intact.len().saturating_sub(REMEMBERED)..];
     let incarnations = before.iter().chain([&incarnation]).map(|id| format!("{id}\n"));
-    let text = format!("{origin}\n{}", incarnations.collect::<String>());
+    let text = format!("{origin}\n{created}\n{}", incarnations.collect::<String>());
     replace(&folder.join(RUNNING), text.as_bytes(), false)
 }
 
@@ -174,6 +201,7 @@ mod tests {
         assert_eq!(read(folder).unwrap().intact, known);
         copy_files(folder, copy);
         assert_eq!(read(copy).unwrap().intact, []);
+        assert!(read(copy).unwrap().is_copy && !read(folder).unwrap().is_copy);
         copy_files(copy, folder);
         assert_eq!(
             read(folder).unwrap().intact,

@@ -9,7 +9,7 @@
 
 mod txn_indexes;
 
-use crate::log::doubt::note_doubt;
+use crate::log::doubt::{note_doubt, store_missing_until};
 use crate::log::epochs::Epochs;
 use crate::log::extents::Extent;
 use crate::log::history::{Load, oldest_snapshot};
@@ -31,6 +31,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -104,6 +105,7 @@ impl Log {
             report: OpenReport::default(),
             untrusted_lists: Vec::new(),
             doubtful: None,
+            missing_until: 0,
             may_have_holes: false,
             epochs_are_new: false,
             flushed_to: how.recovery_point,
@@ -119,14 +121,14 @@ impl Log {
         opening.find_log_start(&inventory)?;
         // Otherwise old damage among deleted records would end a log that has lost its recovery point.
         opening.how.recovery_point = opening.how.recovery_point.max(opening.how.log_start);
-        opening.recall_doubt()?;
+        opening.recall_doubt(&inventory)?;
         opening.identity(inventory.segments.is_empty())?;
         opening.look_for_added_bytes(&inventory)?;
         let has_shrunk = opening.has_shrunk(inventory.bytes());
         let has_power_failure = inventory.has_power_failure;
         let beginning = opening.begin(inventory)?;
         let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();
-        let report = opening.report;
+        let (report, missing_until) = (opening.report, opening.missing_until);
         let log = Log::begin(place, folder, beginning);
         // Only transaction coordinators ask for this, and their logs are compacted.
         if how.lost_power() && how.is_own && log.settings().batches.compacted {
@@ -136,7 +138,9 @@ impl Log {
         }
         log.writer().spares.files = spares;
         log.has_lost_records.store(has_lost_records, Ordering::Release);
-        log.is_end_unproven.store(how.lost_power(), Ordering::Relaxed);
+        log.missing_until.store(missing_until, Ordering::Relaxed);
+        log.is_end_unproven
+            .store(how.lost_power() || missing_until > 0, Ordering::Relaxed);
         Ok((log, report))
     }
 }
@@ -152,6 +156,8 @@ struct Opening<'a> {
     untrusted_lists: Vec<Offset>,
     /// The first offset from which records may be missing or damaged.
     doubtful: Option<Offset>,
+    /// See `Log::missing_until`.
+    missing_until: Offset,
     /// Whether the log is doubtful for another reason than a missing topic id.
     may_have_holes: bool,
     /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
@@ -310,10 +316,16 @@ impl Opening<'_> {
         self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
     }
 
-    /// Marks the log as doubtful, because records may be missing or damaged from an offset on.
-    fn doubt(&mut self, from: Offset) -> io::Result<()> {
+    /// Marks the log as doubtful, because records may be missing or damaged at these offsets.
+    fn doubt(&mut self, lost: Range<Offset>) -> io::Result<()> {
         self.may_have_holes |= self.how.replicated;
-        self.store_doubt(from)
+        let former_end = self.how.extent_at_stop.map_or(self.flushed_to, |had| had.end);
+        let until = lost.end.min(former_end);
+        if self.how.replicated && until > lost.start.max(self.how.log_start).max(self.missing_until) {
+            self.missing_until = until;
+            store_missing_until(self.folder, until)?;
+        }
+        self.store_doubt(lost.start)
     }
 
     /// Stores the doubtful offset. That happens before any file is repaired, so that a crash during the repair does not hide
@@ -329,7 +341,10 @@ impl Opening<'_> {
     }
 
     /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
-    fn recall_doubt(&mut self) -> io::Result<()> {
+    fn recall_doubt(&mut self, inventory: &Inventory) -> io::Result<()> {
+        if inventory.has_missing_until {
+            self.missing_until = read_number(&self.folder.named(folder::MISSING_UNTIL), Offset::MAX)?.unwrap_or(0);
+        }
         let stored = read_number(&self.folder.named(folder::DOUBTFUL), 0)?;
         self.doubtful = stored.map(|from| from.max(self.how.log_start));
         self.may_have_holes = stored.is_some() && self.how.replicated;
@@ -345,7 +360,7 @@ impl Opening<'_> {
             .filter(|_| self.how.clean && self.how.replicated);
         if closed.is_some_and(|closed| inventory.bytes() > closed.bytes) {
             self.warn("its files are larger than at the last shutdown".into());
-            self.doubt(self.how.log_start)?;
+            self.doubt(self.how.log_start..Offset::MAX)?;
         }
         Ok(())
     }
@@ -373,7 +388,7 @@ impl Opening<'_> {
         };
         if let Some(missing) = missing {
             self.warn(format!("segments are missing from offset {missing} on"));
-            self.doubt(missing)?;
+            self.doubt(inventory.gap_at(missing))?;
         }
         Ok(())
     }
@@ -389,7 +404,7 @@ impl Opening<'_> {
         let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
         if let Some(missing) = self.listed.iter().flat_map(SegmentList::keys).copied().find(is_missing) {
             self.warn(format!("segment {missing} is missing"));
-            self.doubt(missing)?;
+            self.doubt(inventory.gap_at(missing))?;
         }
         Ok(())
     }
@@ -728,7 +743,7 @@ impl Opening<'_> {
         let (trusted, looked_through) = segments.split_at(first.min(segments.len()));
         let has_shrunk = self.has_shrunk(bytes_of(trusted) + scanned.bytes());
         let was_loss_hidden = has_shrunk && !self.has_shrunk(bytes_of(segments));
-        let lost = scanned.doubtful_from(looked_through, recovery_point, |closed, next| {
+        let lost = scanned.lost(looked_through, recovery_point, |closed, next| {
             self.known_end(closed, next, has_shrunk)
         })?;
         let end = scanned.end();
@@ -744,10 +759,10 @@ impl Opening<'_> {
         let skipped = scanned.gap_before_last_batch();
         let skipped =
             skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.settings.batches.compacted));
-        if let Some(from) = lost.or(skipped).or(unexplained) {
-            self.warn(format!("records are missing or damaged from offset {from} on"));
-            self.report.lost_from = Some(from);
-            self.doubt(from)?;
+        if let Some(lost) = lost.or(skipped.or(unexplained).map(|from| from..Offset::MAX)) {
+            self.warn(format!("records are missing or damaged from offset {} on", lost.start));
+            self.report.lost_from = Some(lost.start);
+            self.doubt(lost.start..if ends_early { Offset::MAX } else { lost.end })?;
         }
         let before = segments.len();
         let recovered = recover::settle_all(segments, first, recovery_point, scanned)?;

@@ -4,7 +4,7 @@
 //! The log ends at its last good batch, or where a page is missing that was never flushed. Any other bytes that are no
 //! batch are damage: they stay in the file, and reads of them fail. The scan changes no `.log` file. Before the files
 //! are repaired, the caller learns from which offset on the records should be copied from another replica
-//! (`Outcomes::doubtful_from`).
+//! (`Outcomes::lost`).
 
 use crate::log::epochs::Epochs;
 use crate::log::open::Damaged;
@@ -24,6 +24,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, ProducerId, Timestamp};
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// State of producers and epochs, rebuilt by reading all batches in order.
@@ -232,16 +233,16 @@ impl Outcomes {
         self.0.iter().rfind(|outcome| outcome.has_batches)?.gap_before_last
     }
 
-    /// The first offset from which records are missing or damaged that may have been acknowledged. `segments` begins
+    /// The offsets from the first to the last missing or damaged record that may have been acknowledged. `segments` begins
     /// with the first scanned one; the indexes must be unchanged since before the scan. `known_end` returns the end
     /// offset of a complete segment, given the next one.
-    pub fn doubtful_from(
+    pub fn lost(
         &self,
         segments: &[Arc<Segment>],
         recovery_point: Offset,
         known_end: impl Fn(&Segment, &Segment) -> io::Result<Offset>,
-    ) -> io::Result<Option<Offset>> {
-        let mut doubtful = None;
+    ) -> io::Result<Option<Range<Offset>>> {
+        let (mut first, mut until) = (None, 0);
         for (index, (segment, outcome)) in segments.iter().zip(&self.0).enumerate() {
             let known_end = match segments.get(index + 1) {
                 Some(next) => known_end(segment, next)?,
@@ -251,9 +252,15 @@ impl Outcomes {
             let is_short = outcome.ends_log || outcome.next_offset < known_end || (is_closed && outcome.is_torn());
             let damaged = outcome.damage.first().map(|damage| damage.first_offset);
             let from = damaged.or(is_short.then_some(outcome.next_offset));
-            doubtful = doubtful.into_iter().chain(from).min();
+            first = first.into_iter().chain(from).min();
+            if is_short {
+                let next = segments.get(index + 1).filter(|_| !outcome.ends_log);
+                until = next.map_or(Offset::MAX, |next| next.base_offset);
+            } else if let Some(damage) = outcome.damage.last() {
+                until = damage.next_offset;
+            }
         }
-        Ok(doubtful)
+        Ok(first.map(|first| first..until))
     }
 }
 

@@ -130,6 +130,8 @@ pub struct Log {
     may_lack_markers: AtomicBool,
     /// Whether a power failure may have taken the end of the log, and it has neither led nor followed since.
     pub(super) is_end_unproven: AtomicBool,
+    /// See `missing_until`; 0 if no record is known to be missing.
+    pub(super) missing_until: AtomicI64,
     /// See `power_failed_at`.
     pub(super) power_failed_at: AtomicI64,
     /// Whether missing or damaged records were found, at the start or since.
@@ -294,6 +296,7 @@ impl Log {
             held_below: AtomicI64::new(NOTHING_HELD),
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
             is_end_unproven: AtomicBool::new(false),
+            missing_until: AtomicI64::new(0),
             power_failed_at: AtomicI64::new(NO_TIMESTAMP),
             has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
@@ -587,6 +590,9 @@ impl Log {
         self.has_lost_records
             .fetch_or(other.has_lost_records(), Ordering::AcqRel);
         other.power_failed_at().inspect(|time| self.note_power_failure(*time));
+        if let Some(until) = other.missing_until() {
+            self.guarded(self.note_missing_until(until))?;
+        }
         if other.may_lack_markers() {
             self.may_lack_markers.store(true, Ordering::Release);
             self.guarded(replace::replace(&self.folder.named(folder::UNCHECKED), &[], false))?;

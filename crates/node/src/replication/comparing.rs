@@ -4,8 +4,8 @@
 //! stopped. The others may still have what it lacks, and would truncate that as soon as it led. So it first refuses all
 //! requests, and learns from the fetches of its followers where their logs end. If one of them has all its records and
 //! more, it adds that one to the ISR and reports its own log as lost (`placements.rs`), and the controller elects the other
-//! one. Otherwise it begins to serve. Followers that stay away for `replica.lag.time.max.ms` are not waited for, unless their
-//! broker was running and too few others have shown their logs.
+//! one. Otherwise it begins to serve. Followers that stay away for `replica.lag.time.max.ms` are still waited for in two cases:
+//! the leader is known to lack records that no other follower has, or their broker was running and too few others have shown their logs.
 //!
 //! A later leader epoch does not prove that a follower has all records of an earlier one. So the leader's refusal names the
 //! end of its log, and a follower that has it names the leader's last epoch in its next fetch (`answer_comparison`).
@@ -48,6 +48,8 @@ pub(super) struct Comparison {
     is_empty: bool,
     /// Whether records are missing or damaged before the end.
     has_hole: bool,
+    /// The offset after the last record that is known to be missing here, unless an administrator has given these records up.
+    missing_until: Option<Offset>,
     began: Uptime,
     /// Whether the log says why the comparison takes so long.
     has_warned: bool,
@@ -83,11 +85,14 @@ enum Verdict {
 }
 
 impl Comparison {
-    fn new(log: &Log, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
+    fn new(log: &Log, leader_epoch: LeaderEpoch, accepts_loss: bool, began: Uptime) -> Comparison {
         let end = log.end_as_leader();
         let certain = log.lost_end().or(log.doubtful_from()).unwrap_or(end);
         let start = log.log_start().min(certain);
         let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
+        // A log that was created in the place of a lost one does not know how long that was.
+        let has_lost_all = log.doubtful_from().is_some() && log.end_offset() == 0;
+        let missing_until = log.missing_until().or(has_lost_all.then_some(Offset::MAX));
         Comparison {
             leader_epoch,
             epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
@@ -101,6 +106,7 @@ impl Comparison {
             },
             is_empty: last_epoch.is_none(),
             has_hole: certain < end,
+            missing_until: missing_until.filter(|_| !accepts_loss),
             began,
             has_warned: false,
             followers: BTreeMap::new(),
@@ -142,18 +148,31 @@ impl Comparison {
 
     /// A follower whose broker was running, and that has more records or has not shown its log, if fewer than `fewest` others
     /// have shown that they have no more. It may only be unable to open the log or to reach the leader, and have the last copy of
-    /// acknowledged records. An empty log proves nothing.
+    /// acknowledged records. A log that is shorter than the leader's proves nothing.
     fn indispensable(&self, fewest: usize, may_return: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let has_no_more = |report: &Report| report.is_complete() && report.better.is_none();
         let witnesses = self
             .followers
             .values()
-            .filter(|report| has_no_more(report) && report.end.is_some());
+            .filter(|report| has_no_more(report) && report.end.is_some_and(|(_, end)| end >= self.end));
         let awaited = self
             .followers
             .iter()
             .find(|(id, report)| !has_no_more(report) && may_return(**id));
         awaited.map(|(id, _)| *id).filter(|_| witnesses.count() < fewest)
+    }
+
+    /// Whether this follower may have records that are known to be missing here, and that the `verdict` would give up.
+    fn may_have_missing(&self, follower: NodeId, verdict: &Verdict) -> bool {
+        let (successor, reached) = match verdict {
+            Verdict::Wait => return false,
+            Verdict::HandOver(fetch) => (self.followers.get(&fetch.id), fetch.offset),
+            Verdict::Serve => (None, self.best_end().unwrap_or(0)),
+        };
+        let has_more = |report: &Report| report.better.is_some() && report.end > successor.and_then(|best| best.end);
+        let report = self.followers.get(&follower);
+        self.missing_until.is_some_and(|until| reached < until)
+            && report.is_none_or(|report| !report.is_complete() || has_more(report))
     }
 
     /// `may_join` tells whether the controller would take the sender of a fetch into the ISR.
@@ -251,7 +270,10 @@ impl Partition {
         if is_needed && known.isr.len() > 1 {
             self.ask_for_restart_if_stuck();
         }
-        held.comparison = is_needed.then(|| Comparison::new(&held.log, known.leader_epoch, self.brokers.now()));
+        // The controller elects a replica that is reported as lost only if it is told to.
+        let accepts_loss = is_unclean && (!was_last_resort || known.is_lost(own));
+        held.comparison =
+            is_needed.then(|| Comparison::new(&held.log, known.leader_epoch, accepts_loss, self.brokers.now()));
     }
 
     /// Notes where a follower's log ends, and returns the response to it. `None` unless this broker compares logs in the
@@ -411,10 +433,14 @@ impl Partition {
         // A leader that is known to lack records needs at least one. Its time may have run out while it was too busy for fetches.
         let least = usize::from(held.log.doubtful_from().is_some());
         let witnesses = settings.min_insync_replicas.saturating_sub(1).max(least);
-        let awaited = comparison.indispensable(witnesses, |id| {
-            leader.has_follower(id) && self.brokers.is_registered(id)
-        });
-        let (Verdict::Serve, Some(awaited), false) = (&verdict, awaited, settings.unclean_leader_election) else {
+        let may_return = |id| leader.has_follower(id) && self.brokers.is_registered(id);
+        let is_needed =
+            |id: &NodeId| holds(Rule::AwaitMissing) && comparison.may_have_missing(*id, &verdict) && may_return(*id);
+        let running = comparison
+            .indispensable(witnesses, may_return)
+            .filter(|_| matches!(verdict, Verdict::Serve));
+        let awaited = running.or_else(|| leader.follower_ids().find(is_needed));
+        let Some(awaited) = awaited.filter(|_| !settings.unclean_leader_election) else {
             return verdict;
         };
         // When that follower returns, the others get time to do so, too.
@@ -483,6 +509,7 @@ mod tests {
             high_watermark: 100,
             is_empty: false,
             has_hole: false,
+            missing_until: None,
             began: Uptime(0),
             has_warned: false,
             followers: BTreeMap::new(),
@@ -563,6 +590,7 @@ mod tests {
             ("it has the same", (2, 4, 4, 100), None),
             ("it has more", (2, 4, 4, 101), Some(2)),
             ("another one has the same", (3, 4, 4, 100), None),
+            ("another one is behind", (3, 4, 4, 99), Some(2)),
             ("another one is empty", (3, -1, -1, 0), Some(2)),
         ] {
             let mut comparison = comparison();
@@ -571,6 +599,28 @@ mod tests {
             assert_eq!(comparison.indispensable(1, |_| true), awaited, "{case}");
             assert_eq!(comparison.indispensable(1, |_| false), None, "{case}");
             assert_eq!(comparison.indispensable(0, |_| true), None, "{case}");
+        }
+    }
+
+    #[test]
+    fn an_absent_follower_is_awaited_until_another_one_has_all_records_that_are_known_to_be_missing() {
+        for (case, missing_until, other_end, is_awaited) in [
+            ("nothing is known", None, 50, false),
+            ("the end is lost on both", Some(200), 100, true),
+            ("the other has a part of the end", Some(200), 150, true),
+            ("the other has the end", Some(200), 200, false),
+            ("the other ends in the hole", Some(60), 50, true),
+            ("the other ends after the hole", Some(60), 60, false),
+        ] {
+            let mut comparison = Comparison {
+                missing_until,
+                has_hole: missing_until == Some(60),
+                ..comparison()
+            };
+            answer(&mut comparison, (3, 4, 4, other_end), LONGEST_MS);
+            let verdict = comparison.verdict(2, Uptime(LONGEST_MS), LONGEST_MS, |_| true);
+            assert_eq!(comparison.may_have_missing(2, &verdict), is_awaited, "{case}");
+            assert!(!comparison.may_have_missing(3, &verdict), "{case}");
         }
     }
 

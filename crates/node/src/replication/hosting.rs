@@ -16,7 +16,7 @@ use ottla_base::clock::SharedClock;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::protocol::topics;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
+use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
 use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, LoadReport, LogDirs, LogSettings, Move};
@@ -160,7 +160,8 @@ impl Hosting {
         };
         self.settle_losses(&Vec::from_iter(report.doubtful.extract_if(.., is_alone)));
         self.remember_losses(&report.doubtful);
-        self.create_missing(&known, &report.doubtful, now);
+        let not_created = self.create_missing(&known, &report.doubtful, now);
+        report.doubtful.extend(not_created);
         self.look_for_backup(image);
         for warning in &report.warnings {
             warn!("{warning}");
@@ -187,9 +188,14 @@ impl Hosting {
 
     /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
     /// was never created. But a power failure or a restored backup may have taken it without a trace, so such a log is compared with
-    /// the others before it leads alone (`comparing.rs`).
-    fn create_missing(&self, topics: &KnownTopics<'_>, lost: &[(Uuid, PartitionId)], now: Timestamp) {
-        let lost = BTreeSet::from_iter(lost);
+    /// the others before it leads alone (`comparing.rs`). Returns those of last leaders that must be created later.
+    fn create_missing(
+        &self,
+        topics: &KnownTopics<'_>,
+        lost: &[(Uuid, PartitionId)],
+        now: Timestamp,
+    ) -> Vec<(Uuid, PartitionId)> {
+        let (lost, mut not_created) = (BTreeSet::from_iter(lost), Vec::new());
         for topic in topics.image.topics() {
             for known in topic.partitions().iter().filter(|known| known.replicas.len() > 1) {
                 let may_lead = known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id);
@@ -198,33 +204,56 @@ impl Hosting {
                     continue;
                 }
                 let (name, settings) = ((topic.name.as_str(), known.index), topics.settings(&topic.name));
-                // A failure is handled when the replica gets its role.
-                if let Ok(log) = self
+                match self
                     .dirs
                     .get_or_create(name, topic.id, self.choice(known), settings, now)
                 {
-                    log.note_unproven_end();
+                    Ok(log) => log.note_unproven_end(),
+                    Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable && self.has_led_last(known) => {
+                        not_created.push((topic.id, known.index));
+                    }
+                    // The failure is handled when the replica gets its role.
+                    Err(_) => {}
                 }
             }
         }
+        not_created
     }
 
-    /// A log dir whose clean stop is older than the last registration was restored from a backup. Without eligible leader replicas
-    /// the controller does not mind that, so its logs are compared with the others before they lead alone.
+    /// Whether this replica was the last one in sync, so that the controller may elect it whatever it has lost.
+    fn has_led_last(&self, known: &metadata::Partition) -> bool {
+        let last = if known.isr.is_empty() {
+            &known.last_known_leaders
+        } else {
+            &known.isr
+        };
+        known.replicas.len() > 1 && *last == [self.node_id]
+    }
+
+    /// Finds log dirs that were restored from a backup, so that their logs are compared with the others before they lead alone.
     fn look_for_backup(&self, image: &Image) {
-        if image.elr_enabled() {
-            return;
-        }
-        // If the broker was unregistered, any stop may be an old one.
-        let last_epoch = image.broker(self.node_id).map_or(i64::MAX, |before| before.epoch);
+        let last_epoch = image.broker(self.node_id).map(|before| before.epoch);
         for hosted in self.dirs.all() {
-            if hosted
-                .dir
-                .last_stop()
+            let (log, stop) = (&hosted.log, hosted.dir.last_stop());
+            // If the broker was unregistered, any clean stop may be an old one.
+            let may_be_old = stop
                 .broker_epoch
-                .is_some_and(|epoch| epoch < last_epoch)
+                .is_some_and(|epoch| epoch < last_epoch.unwrap_or(i64::MAX));
+            // With eligible leader replicas, the controller takes such a start for one after a crash.
+            if may_be_old && !image.elr_enabled() {
+                log.note_unproven_end();
+            }
+            // A broker that stops before it has registered stores the epoch -1.
+            let is_old = may_be_old && last_epoch.is_some() && stop.broker_epoch >= Some(0);
+            let known = image.partition(log.topic_id(), log.partition());
+            if (stop.is_copy || is_old)
+                && known.is_some_and(|known| self.has_led_last(known))
+                && let Err(error) = log.note_missing_until(Offset::MAX)
             {
-                hosted.log.note_unproven_end();
+                error!(
+                    "The next start will not know that {} is a backup: {error}",
+                    log.path().display()
+                );
             }
         }
     }
