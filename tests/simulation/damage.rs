@@ -53,6 +53,8 @@ pub enum Damage {
     FlippedOffset,
     /// The same in its leader epoch.
     FlippedEpoch,
+    /// Flips a bit in the producer id of the first entry of each transaction index.
+    FlippedTxnIndex,
     /// Removes the files that say which topic id a partition belongs to.
     NoTopicIds,
     /// Removes or empties some of the checkpoint files and hidden files of the log dir, or restores them from a copy.
@@ -62,7 +64,7 @@ pub enum Damage {
     ForeignLogStarts,
 }
 
-const ALL: [Damage; 14] = [
+const ALL: [Damage; 15] = [
     Damage::MissingLogs,
     Damage::MissingFiles,
     Damage::EmptyFiles,
@@ -77,6 +79,7 @@ const ALL: [Damage; 14] = [
     Damage::NoTopicIds,
     Damage::WrongCheckpoints,
     Damage::ForeignLogStarts,
+    Damage::FlippedTxnIndex,
 ];
 
 impl Damage {
@@ -166,6 +169,7 @@ impl Damage {
                 Damage::FlippedBit if is_log => flip_bit(&file)?,
                 Damage::FlippedOffset if file.ends_with(FIRST_SEGMENT) => flip_in_last_batch(&file, 5)?,
                 Damage::FlippedEpoch if file.ends_with(FIRST_SEGMENT) => flip_in_last_batch(&file, 14)?,
+                Damage::FlippedTxnIndex if file.extension() == Some("txnindex".as_ref()) => flip_at(&file, 5)?,
                 Damage::NoTopicIds if file.ends_with("partition.metadata") => fs::remove_file(file)?,
                 Damage::MissingFiles if file_is_hit => fs::remove_file(file)?,
                 Damage::EmptyFiles if file_is_hit => cut(&file, 0)?,
@@ -303,8 +307,13 @@ fn lose_page(file: &Path) -> io::Result<()> {
 }
 
 pub fn flip_bit(file: &Path) -> io::Result<()> {
+    // In the timestamp. The checksum covers it, and even a batch without records has one.
+    flip_at(file, 34)
+}
+
+fn flip_at(file: &Path, position: usize) -> io::Result<()> {
     let mut bytes = fs::read(file)?;
-    if let Some(byte) = bytes.get_mut(HEADER_SIZE) {
+    if let Some(byte) = bytes.get_mut(position) {
         *byte ^= 2;
     }
     fs::write(file, bytes)

@@ -31,6 +31,7 @@ struct State {
     certainly_deleted: BTreeMap<Partition, i64>,
     /// Partitions of a single node whose first segment was not flushed yet when the power failed.
     may_begin_later: BTreeSet<Partition>,
+    expects_wrong_checksums: bool,
     wrong: Vec<String>,
     /// Faults of this run, printed if it fails.
     faults: Vec<String>,
@@ -150,6 +151,17 @@ impl History {
     /// The first segment was not flushed and had no other copy, so the log may begin with a later one.
     pub fn forgive_first_segment(&self, partition: Partition) {
         self.lock().may_begin_later.insert(partition);
+    }
+
+    /// Call this after damage that no start notices. A broker finds it only when a reader asks for the same batch again.
+    pub fn expect_wrong_checksums(&self) {
+        self.lock().expects_wrong_checksums = true;
+    }
+
+    pub fn wrong_checksum(&self, offset: i64) {
+        if !self.lock().expects_wrong_checksums {
+            self.wrong(format_args!("a reader got a batch with a wrong checksum at {offset}"));
+        }
     }
 
     /// Whether the log start offset must still be 0.

@@ -119,8 +119,7 @@ fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, Str
     let (mut found, mut next) = (Vec::new(), from);
     for batch in batches(bytes) {
         if !batch.is_intact() {
-            let at = batch.header.base_offset;
-            history.wrong(format_args!("a reader got a batch with a wrong checksum at {at}"));
+            history.wrong_checksum(batch.header.base_offset);
             return (found, next);
         }
         if batch.header.last_offset() < next {

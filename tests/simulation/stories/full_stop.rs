@@ -40,7 +40,13 @@ async fn full_stop(stage: &Stage) {
     }
     halt(stage, second).await;
     halt(stage, last).await;
-    let done = Damage::any().happen_to(|_| !chance::once_in(4), &stage.cluster, damaged, &stage.history);
+    let damage = if chance::once_in(4) {
+        stage.history.expect_wrong_checksums();
+        [Damage::LostPage, Damage::FlippedBit][chance::below(2) as usize]
+    } else {
+        Damage::any()
+    };
+    let done = damage.happen_to(|_| !chance::once_in(4), &stage.cluster, damaged, &stage.history);
     done.expect("the folder of a node that does not run");
     if chance::once_in(2) {
         tokio::join!(start_slowly(stage, damaged), clients.work());

@@ -3,6 +3,7 @@
 use crate::system::simulated::chance;
 
 const PAGE: usize = 4096;
+const SECTOR: usize = 512;
 
 /// Which changes of one kind survive a power failure.
 #[derive(Clone, Copy)]
@@ -33,7 +34,7 @@ impl Fate {
     }
 
     /// Content of a file after a power failure: each page is either the current one or the one that was last flushed. A
-    /// lost new page reads as zeros.
+    /// lost new page reads as zeros. In some files pages are torn, and each sector has its own fate.
     pub fn mix(self, now: Vec<u8>, flushed: &[u8]) -> Vec<u8> {
         if now == flushed {
             return now;
@@ -47,9 +48,10 @@ impl Fate {
             false => flushed.len(),
         };
         let mut left = vec![0; length];
-        for (index, page) in left.chunks_mut(PAGE).enumerate() {
-            let at = index * PAGE;
-            let part = |bytes: &[u8]| bytes.get(at..).map(|rest| rest[..rest.len().min(PAGE)].to_vec());
+        let unit = if chance::once_in(4) { SECTOR } else { PAGE };
+        for (index, page) in left.chunks_mut(unit).enumerate() {
+            let at = index * unit;
+            let part = |bytes: &[u8]| bytes.get(at..).map(|rest| rest[..rest.len().min(unit)].to_vec());
             let (new, old) = (part(&now).unwrap_or_default(), part(flushed).unwrap_or_default());
             let survivor = if new == old || self.survives() { new } else { old };
             let length = survivor.len().min(page.len());
