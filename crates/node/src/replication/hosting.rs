@@ -198,8 +198,7 @@ impl Hosting {
         let (lost, mut not_created) = (BTreeSet::from_iter(lost), Vec::new());
         for topic in topics.image.topics() {
             for known in topic.partitions().iter().filter(|known| known.replicas.len() > 1) {
-                let may_lead = known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id);
-                let is_here = may_lead && known.replicas.contains(&self.node_id);
+                let is_here = self.may_lead(known) && known.replicas.contains(&self.node_id);
                 if !is_here || self.is_there(&topic.name, known.index) || lost.contains(&(topic.id, known.index)) {
                     continue;
                 }
@@ -220,6 +219,11 @@ impl Hosting {
         not_created
     }
 
+    /// Whether this replica can become the leader before it has followed another one.
+    fn may_lead(&self, known: &metadata::Partition) -> bool {
+        known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id)
+    }
+
     /// Whether this replica was the last one in sync, so that the controller may elect it whatever it has lost.
     fn has_led_last(&self, known: &metadata::Partition) -> bool {
         let last = if known.isr.is_empty() {
@@ -227,7 +231,7 @@ impl Hosting {
         } else {
             &known.isr
         };
-        known.replicas.len() > 1 && *last == [self.node_id]
+        *last == [self.node_id]
     }
 
     /// Finds log dirs that were restored from a backup, so that their logs are compared with the others before they lead alone.
@@ -247,7 +251,7 @@ impl Hosting {
             let is_old = may_be_old && last_epoch.is_some() && stop.broker_epoch >= Some(0);
             let known = image.partition(log.topic_id(), log.partition());
             if (stop.is_copy || is_old)
-                && known.is_some_and(|known| self.has_led_last(known))
+                && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
                 && let Err(error) = log.note_missing_until(Offset::MAX)
             {
                 error!(
