@@ -89,6 +89,7 @@ impl Log {
             let mut flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
             if folder_changed {
                 flushed = flushed.and_then(|()| self.list_segments(&segments));
+                self.store_txn_checksums();
             }
             if let Err(error) = flushed {
                 self.writer().folder_changed |= folder_changed;
@@ -189,6 +190,8 @@ impl Log {
         if let Some(active) = segments.last() {
             active.txn_index.file.flush()?;
         }
+        let _flushing = self.flushing.lock();
+        self.store_txn_checksums();
         self.close_idle_files();
         Ok(())
     }

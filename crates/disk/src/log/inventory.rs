@@ -38,6 +38,7 @@ pub struct Inventory {
     pub is_unchecked: bool,
     pub has_power_failure: bool,
     pub has_missing_until: bool,
+    pub has_txn_checksums: bool,
     /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion
     /// was under way.
     missing: Vec<Offset>,
@@ -159,6 +160,8 @@ impl Inventory {
             self.has_power_failure = true;
         } else if name == folder::MISSING_UNTIL {
             self.has_missing_until = true;
+        } else if name == folder::TXN_CHECKSUMS {
+            self.has_txn_checksums = true;
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
             && name != folder::START

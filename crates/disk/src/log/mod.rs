@@ -8,7 +8,7 @@
 //! - `producers`, `verification` and `epochs` have the state that appends are checked against.
 //! - `retention` and `cleaner` remove old records.
 //! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
-//! - `last_stop`, `extents`, `segment_list` and `losses` find out whether records were lost while the broker was down.
+//! - `last_stop`, `extents`, `segment_list`, `txn_checksums` and `losses` find out what was lost while the broker was down.
 //! - `doubt` and `spares` are for a log that has lost records and copies them again.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loading`, `keeping` and `moving` add to that.
@@ -45,6 +45,7 @@ mod tail;
 mod tests;
 mod times;
 mod truncate;
+mod txn_checksums;
 mod verification;
 mod voter_mark;
 

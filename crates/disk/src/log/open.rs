@@ -244,6 +244,7 @@ impl Opening<'_> {
         self.look_for_missing_segments(&inventory, &epochs)?;
         self.look_for_listed_segments(&inventory)?;
         let mut segments = self.segments(&inventory)?;
+        self.verify_txn_indexes(&segments, &inventory)?;
         if self.begin_too_late(&epochs, &segments)? {
             // If Kafka loses this file, it begins a new one at the log end.
             self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
@@ -547,8 +548,7 @@ impl Opening<'_> {
         // A missing transaction index usually means that the segment has no aborted transactions. But if the offset
         // index is missing, too, both may be lost.
         let is_lost = size > 0 && files.index.is_none() && files.txn_index.is_none();
-        if is_lost || !segment.txn_index.file.adopt(files.txn_index.unwrap_or(0)) || segment.txn_index.all()?.is_none()
-        {
+        if is_lost || !segment.txn_index.adopt(files.txn_index.unwrap_or(0))? {
             self.untrusted_lists.push(base);
         }
         Ok(segment)

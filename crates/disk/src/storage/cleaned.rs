@@ -158,7 +158,7 @@ impl CleanedSegment {
         let segment = Segment::new(&self.folder, self.base_offset, self.size, pool);
         segment.index.file.adopt_count(self.builder.offsets.len());
         segment.time_index.file.adopt_count(self.builder.times.len());
-        segment.txn_index.file.adopt_count(self.aborted.len());
+        segment.txn_index.adopt_entries(&self.aborted);
         Ok(segment)
     }
 

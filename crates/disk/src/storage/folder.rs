@@ -32,6 +32,8 @@ pub(crate) const POWER_FAILURE: &str = ".ottla_power_failure";
 pub(crate) const REPLACED: &str = ".ottla_replaced";
 /// The log start offset as this broker last set it. It proves that the first leader epoch begins there on purpose.
 pub const START: &str = ".ottla_start";
+/// The checksums of the transaction indexes.
+pub(crate) const TXN_CHECKSUMS: &str = ".ottla_txn_checksums";
 /// The base offsets of the segments of a compacted log.
 pub(crate) const SEGMENTS: &str = ".ottla_segments";
 

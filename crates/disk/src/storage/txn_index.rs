@@ -6,6 +6,7 @@
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::{Folder, TXN_INDEX};
+use ottla_base::locks::atomic::{AtomicU32, Ordering};
 use ottla_base::types::{Offset, ProducerId, part};
 use std::io;
 use std::sync::Arc;
@@ -28,26 +29,65 @@ pub struct AbortedTxn {
 /// The transaction index of a segment.
 pub struct TxnIndex {
     pub file: EntryFile<ENTRY>,
+    /// The checksum of all entries as they were written. Damage to the file does not change it.
+    checksum: AtomicU32,
 }
 
 impl TxnIndex {
     pub fn new(folder: &Arc<Folder>, base_offset: Offset, pool: &Arc<FilePool>) -> TxnIndex {
         TxnIndex {
             file: EntryFile::new(folder, base_offset, TXN_INDEX, pool),
+            checksum: AtomicU32::new(0),
         }
     }
 
     pub fn push(&self, aborted: &AbortedTxn) -> io::Result<()> {
-        self.file.push(&encode(aborted), None)
+        let entry = encode(aborted);
+        self.file.push(&entry, None)?;
+        self.checksum
+            .store(crc32c::crc32c_append(self.checksum(), &entry), Ordering::Release);
+        Ok(())
+    }
+
+    pub fn checksum(&self) -> u32 {
+        self.checksum.load(Ordering::Acquire)
+    }
+
+    /// Uses an existing file of `length` bytes. Returns `false` if one of its entries is incomplete or invalid.
+    pub fn adopt(&self, length: u64) -> io::Result<bool> {
+        Ok(self.file.adopt(length) && self.read_checksum()?)
+    }
+
+    /// Uses a file that was just written with these entries.
+    pub fn adopt_entries(&self, aborted: &[AbortedTxn]) {
+        self.file.adopt_count(aborted.len());
+        let checksum = aborted
+            .iter()
+            .fold(0, |checksum, txn| crc32c::crc32c_append(checksum, &encode(txn)));
+        self.checksum.store(checksum, Ordering::Release);
+    }
+
+    /// Computes the checksum from the file. Returns whether all entries are valid.
+    fn read_checksum(&self) -> io::Result<bool> {
+        let (mut checksum, mut valid) = (0, 0);
+        self.file.walk(0, |entry| {
+            checksum = crc32c::crc32c_append(checksum, entry);
+            valid += u32::from(decode(entry).is_some());
+            true
+        })?;
+        self.checksum.store(checksum, Ordering::Release);
+        Ok(valid == self.file.count())
     }
 
     /// Replaces all entries. Without any, the file is removed.
     pub fn rewrite(&self, aborted: &[AbortedTxn]) -> io::Result<()> {
         if aborted.is_empty() {
-            return self.file.clear();
+            self.file.clear()?;
+        } else {
+            self.file.rewrite(&Vec::from_iter(aborted.iter().map(encode)))?;
         }
-        let bytes: Vec<_> = aborted.iter().map(encode).collect();
-        self.file.rewrite(&bytes)
+        self.adopt_entries(aborted);
+        Ok(())
     }
 
     /// Removes transactions whose marker is at `offset` or later. Damaged entries stay, so that readers notice them.
@@ -55,19 +95,8 @@ impl TxnIndex {
         let kept = self
             .file
             .last_where(|entry| decode(entry).is_none_or(|txn| txn.last_offset < offset))?;
-        self.file.truncate(kept.map_or(0, |(index, _)| index + 1))
-    }
-
-    /// All entries; `None` if one of them is invalid.
-    pub fn all(&self) -> io::Result<Option<Vec<AbortedTxn>>> {
-        let mut found = Vec::new();
-        for index in 0..self.file.count() {
-            match self.file.get(index)?.as_ref().and_then(decode) {
-                Some(txn) => found.push(txn),
-                None => return Ok(None),
-            }
-        }
-        Ok(Some(found))
+        self.file.truncate(kept.map_or(0, |(index, _)| index + 1))?;
+        self.read_checksum().map(drop)
     }
 
     /// Adds the transactions that overlap `from..until` to `found`. Returns `true` if later segments cannot contain any

@@ -37,6 +37,8 @@ impl Log {
                 Err(error) => return self.guarded(cleaned.discard().and(Err(error))),
             };
             self.guarded(self.swap(&mut writer, &folder, place, cleaned, now))?;
+            drop(writer);
+            self.store_txn_checksums();
             folder
         };
         self.guarded(flush_folder(&folder)).map(|()| true)

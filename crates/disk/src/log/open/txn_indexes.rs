@@ -6,6 +6,7 @@ use crate::log::inventory::Inventory;
 use crate::log::open::Opening;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
+use crate::log::txn_checksums;
 use crate::storage::producer_snapshot;
 use crate::storage::replace::{read_small, sync_folder};
 use crate::storage::segment::Segment;
@@ -20,6 +21,20 @@ impl Opening<'_> {
     pub(super) fn listed_below(&self, inventory: &Inventory) -> Offset {
         let are_whole = |had: &Extent| inventory.listed_aborted() >= had.aborted;
         self.how.extent_at_stop.filter(are_whole).map_or(0, |had| had.end)
+    }
+
+    /// Finds the transaction indexes that have changed since their checksum was stored.
+    pub(super) fn verify_txn_indexes(&mut self, segments: &[Arc<Segment>], inventory: &Inventory) -> io::Result<()> {
+        if !inventory.has_txn_checksums {
+            return Ok(());
+        }
+        let checksums = txn_checksums::read(self.folder)?;
+        let changed = segments.iter().filter(|segment| {
+            let stored = checksums.get(&(segment.base_offset, segment.size()));
+            stored.is_some_and(|stored| *stored != segment.txn_index.checksum())
+        });
+        self.untrusted_lists.extend(changed.map(|segment| segment.base_offset));
+        Ok(())
     }
 
     /// Finds closed segments that should have a transaction index but have none.

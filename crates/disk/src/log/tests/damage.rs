@@ -244,6 +244,11 @@ fn harm(path: &Path, how: &str) {
         "empty" => std::fs::write(path, b"").unwrap(),
         "noise" => std::fs::write(path, &noise).unwrap(),
         "noise of the same length" => std::fs::write(path, &noise[..length as usize]).unwrap(),
+        "flipped bit" => {
+            let mut bytes = std::fs::read(path).unwrap();
+            bytes[5] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }
         "longer" => append_to(path, &noise[..24]),
         "zeros behind" => append_to(path, &[0; 24]),
         "shorter" => OpenOptions::new()
@@ -492,11 +497,29 @@ fn a_damaged_transaction_index_does_not_hide_aborted_transactions() {
             let known = world.stop();
             harm(&world.path(&format!("{FIRST}.txnindex")), how);
             world.reopen(clean, known);
-            // An emptied index cannot be distinguished from that of a segment without aborted transactions.
-            if !(clean && how == "empty") {
-                assert_eq!(world.log.aborted_transactions(0, 8).unwrap(), aborted, "{case}");
-            }
+            assert_eq!(world.log.aborted_transactions(0, 8).unwrap(), aborted, "{case}");
         }
+    }
+}
+
+#[test]
+fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_failure() {
+    for how in ["empty", "shorter", "flipped bit"] {
+        let mut world = World::new();
+        for producer in [5, 6] {
+            world.append(&transactional(producer, 0, 0)).unwrap();
+            world
+                .log
+                .append(&marker(producer, 0, false), &How::coordinator(0), NOW)
+                .unwrap();
+            world.log.advance_high_watermark(world.log.end_offset());
+        }
+        world.log.roll(NOW).unwrap();
+        world.log.flush(4, NOW).unwrap();
+        let (aborted, known) = (world.log.aborted_transactions(0, 4).unwrap(), world.known());
+        harm(&world.path(&format!("{FIRST}.txnindex")), how);
+        world.reopen(false, known);
+        assert_eq!(world.log.aborted_transactions(0, 4).unwrap(), aborted, "{how}");
     }
 }
 
