@@ -59,7 +59,7 @@ pub struct Endings {
     since: ProducerEpoch,
     /// When the outcome of the latest transaction was decided.
     decided: Timestamp,
-    /// Whether the latest transaction seems to begin before the previous one was decided.
+    /// Whether the times of these transactions go back anywhere. Then they cannot prove that a transaction is newer than all others.
     was_clock_set_back: bool,
     /// The endings in each partition, oldest first.
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
@@ -147,7 +147,7 @@ impl Endings {
     /// Stores the outcome of a transaction from its PrepareCommit or PrepareAbort record.
     pub(in crate::transaction) fn remember(&mut self, transaction: &Transaction) {
         let next = Ending::new(transaction);
-        self.was_clock_set_back = transaction.started < self.decided;
+        self.was_clock_set_back |= transaction.started < self.decided || transaction.updated < transaction.started;
         self.decided = next.decided;
         for (topic, partitions) in &transaction.partitions {
             for partition in partitions {
@@ -200,6 +200,7 @@ impl Endings {
                 commit: ending.commit,
                 epoch: ending.marker_epoch.unwrap_or(epoch.saturating_add(1)),
             },
+            None if self.was_clock_set_back => Fate::Unclear,
             // The open transaction is newer than all known ones, and the coordinator has lost it.
             None => Fate::Unknown,
         })
@@ -533,10 +534,14 @@ mod tests {
         driver.settle();
         let last_marker = driver.world.now;
         driver.world.now -= 2_000;
-        driver.add("x", producer, &[0], SHARED_EPOCH);
-        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-        driver.reload();
-        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Pending);
+        for _ in 0..2 {
+            driver.add("x", producer, &[0], SHARED_EPOCH);
+            driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+            driver.reload();
+            assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Pending);
+            driver.settle();
+            assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+        }
     }
 
     #[test]
