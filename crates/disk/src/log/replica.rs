@@ -132,6 +132,8 @@ pub struct Log {
     pub(super) is_end_unproven: AtomicBool,
     /// See `missing_until`; 0 if no record is known to be missing.
     pub(super) missing_until: AtomicI64,
+    /// See `set_follower`.
+    pub(super) is_follower: AtomicBool,
     /// See `power_failed_at`.
     pub(super) power_failed_at: AtomicI64,
     /// Whether missing or damaged records were found, at the start or since.
@@ -297,6 +299,7 @@ impl Log {
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
             is_end_unproven: AtomicBool::new(false),
             missing_until: AtomicI64::new(0),
+            is_follower: AtomicBool::new(false),
             power_failed_at: AtomicI64::new(NO_TIMESTAMP),
             has_lost_records: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),

@@ -11,8 +11,15 @@ use ottla_base::types::{Offset, Timestamp};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Log {
+    /// A follower lets records expire only once its leader has deleted them. With a wrong clock it would otherwise delete them
+    /// all and stay in the ISR, and after its election the other replicas would do the same.
+    pub fn set_follower(&self, is_follower: bool) {
+        self.is_follower.store(is_follower, Ordering::Relaxed);
+    }
+
     /// Deletes the oldest segments, as the topic's retention settings demand, but never above the high watermark.
     /// Returns their number.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
@@ -119,7 +126,8 @@ impl Log {
             let below_start = next.is_some_and(|next| next <= start);
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
-            if !(below_start || too_much || (settings.delete && is_too_old(segment, settings, now)?)) {
+            let may_expire = settings.delete && (end <= start || !self.is_follower.load(Ordering::Relaxed));
+            if !(below_start || too_much || (may_expire && is_too_old(segment, settings, now)?)) {
                 break;
             }
             surplus -= size;
@@ -162,7 +170,7 @@ fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::
 }
 
 /// The time from which a segment's age counts. Without any timestamp, that is the modification time of its file.
-fn latest_time(segment: &Segment) -> io::Result<Timestamp> {
+pub(super) fn latest_time(segment: &Segment) -> io::Result<Timestamp> {
     match segment.latest_possible_timestamp() {
         Ok(..0) => segment.modified(),
         // A bad sector must not take the whole log dir offline at every start.

@@ -224,6 +224,7 @@ impl Partition {
             held.leads_since = role.leader_epoch;
         }
         held.role = role;
+        held.log.set_follower(!is_elected);
         held.may_be_elected = known.may_be_elected(self.brokers.own);
         self.as_follower.note_leader(known.leader);
         held.is_being_added = known.adding.contains(&self.brokers.own);
@@ -307,6 +308,7 @@ impl Partition {
         let log = replace()?;
         let replaced = log.is_some();
         if let Some(log) = log {
+            log.set_follower(!held.role.leads && held.comparison.is_none());
             held.log = log;
         }
         Ok(replaced)
