@@ -27,8 +27,8 @@ pub enum Left {
 /// How a batch is filtered.
 #[derive(Clone, Copy, Debug)]
 pub struct Filter {
-    /// The delete horizon for tombstones that do not have one yet.
-    pub horizon: Timestamp,
+    /// The delete horizon for tombstones that do not have one yet; `None` if it is too early for that.
+    pub horizon: Option<Timestamp>,
     /// The batch contains a transaction marker, and no records of its transaction remain. The marker then also gets a
     /// delete horizon.
     pub idle_marker: bool,
@@ -63,13 +63,15 @@ impl Filter {
         };
         let known = batch.header.delete_horizon();
         // An existing horizon is never moved, or tombstones could stay forever.
-        let new_horizon = known.is_none() && (summary.has_tombstone || self.idle_marker);
-        if summary.count == batch.header.count && !new_horizon {
+        let new_horizon = self
+            .horizon
+            .filter(|_| known.is_none() && (summary.has_tombstone || self.idle_marker));
+        if summary.count == batch.header.count && new_horizon.is_none() {
             return Ok(Left::Everything);
         }
         let mut header = batch.header;
         header.base_timestamp = first_timestamp;
-        header.set_delete_horizon(known.or(new_horizon.then_some(self.horizon)));
+        header.set_delete_horizon(known.or(new_horizon));
         header.count = summary.count;
         if !header.is_log_append_time() {
             header.max_timestamp = summary.max_timestamp;
@@ -192,7 +194,7 @@ mod tests {
     use bytes::Bytes;
 
     const FILTER: Filter = Filter {
-        horizon: 9_000,
+        horizon: Some(9_000),
         idle_marker: false,
     };
 
@@ -282,7 +284,7 @@ mod tests {
             panic!("a tombstone wants a horizon")
         };
         let later = Filter {
-            horizon: 10_000,
+            horizon: Some(10_000),
             ..FILTER
         };
         let batch = Batch { header, body: &body };

@@ -280,7 +280,7 @@ impl Work<'_> {
         cleaned: &mut CleanedSegment,
     ) -> Result<(), CleanError> {
         let filter = Filter {
-            horizon: self.now.saturating_add(self.settings.delete_retention_ms),
+            horizon: Some(self.now.saturating_add(self.settings.delete_retention_ms)),
             idle_marker: false,
         };
         let all = self.log.segments();
@@ -441,7 +441,8 @@ fn write_batch(
     } else {
         let filter = Filter {
             idle_marker: fate.idle_marker,
-            ..*filter
+            // Beyond the map, a tombstone has not removed the old values yet, so its time must not begin to run.
+            horizon: filter.horizon.filter(|_| header.last_offset() <= round.map.latest()),
         };
         let left = filter.apply(batch, |record| round.record(header, record));
         left.map_err(|_| BatchError::Malformed)?

@@ -4,6 +4,7 @@ use crate::log::cleaner::choice::{Dirt, LogFacts, SegmentFacts};
 use crate::log::cleaner::{Brake, CleanError, CleanReport, CleanerLimits};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::replica::Log;
+use crate::log::retention::latest_time;
 use crate::log::settings::LogSettings;
 use ottla_base::types::Timestamp;
 use std::io;
@@ -108,11 +109,7 @@ impl Log {
                 base_offset: segment.base_offset,
                 bytes: segment.size(),
                 first_timestamp: first.then(|| segment.first_timestamp()).flatten(),
-                largest_timestamp: if largest {
-                    Some(segment.largest()?.timestamp)
-                } else {
-                    None
-                },
+                largest_timestamp: if largest { Some(latest_time(segment)?) } else { None },
             });
         }
         Ok(LogFacts {

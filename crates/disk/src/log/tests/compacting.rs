@@ -651,3 +651,35 @@ fn an_empty_marker_after_a_real_one_hides_no_outcome_from_a_follower() {
     assert_eq!(follower.log.missed_in(&empty, NOW), Missed::Outcome);
     assert_ne!(follower.log.missed_in(&[real, empty].concat(), NOW), Missed::Outcome);
 }
+
+#[test]
+fn a_tombstone_beyond_a_full_offset_map_outlives_the_value_that_it_deletes() {
+    let mut world = compacted();
+    for key in 0..9 {
+        world.put(&format!("k{key}"), Some("v"));
+    }
+    let tombstone = world.put("k0", None);
+    world.log.roll(world.now).unwrap();
+    let limits = CleanerLimits {
+        map_bytes: 24 * 8,
+        ..LIMITS
+    };
+    assert!(world.clean_with(&limits).unwrap().end < tombstone);
+    world.now += 10_000;
+    world.clean();
+    assert_eq!(world.records().pop(), Some((tombstone, Some("k0".into()), None)));
+}
+
+#[test]
+fn the_minimum_lag_protects_records_without_a_timestamp() {
+    let mut world = compacted();
+    world.set(|settings| settings.min_compaction_lag_ms = 60_000);
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    batch.push(-1, Some(b"k"), Some(b"v"), &[]);
+    world.append(&batch.finish(Compression::NONE)).unwrap();
+    world.log.roll(world.now).unwrap();
+    world.now = world.log.segments()[0].modified().unwrap();
+    assert_eq!(world.dirt().first_uncleanable, 0);
+    world.now += 60_001;
+    assert_eq!(world.dirt().first_uncleanable, 1);
+}
