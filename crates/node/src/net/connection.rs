@@ -209,8 +209,11 @@ impl Connection {
                 Heard::Answer(parts) => self.send_until(deadline, parts).await?,
                 Heard::Enters(parts, session) => {
                     let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
-                    let user = session.peer.principal.to_string();
-                    let delay = self.services.security.logins.correct(address, &user, now);
+                    let delay = self
+                        .services
+                        .security
+                        .logins
+                        .correct(address, &authentication.claimed, now);
                     if !delay.is_zero() {
                         sleep(delay).await;
                     }
@@ -232,7 +235,8 @@ impl Connection {
                     self.count(failure);
                     let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
                     let penalty_ms = self.limits.penalty.as_millis() as i64;
-                    sleep(self.services.security.logins.wrong(address, penalty_ms, now)).await;
+                    let logins = &self.services.security.logins;
+                    sleep(logins.wrong(address, &authentication.claimed, penalty_ms, now)).await;
                     self.send_until(deadline, parts).await?;
                     return Ok(None);
                 }

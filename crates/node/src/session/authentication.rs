@@ -100,6 +100,8 @@ pub struct Authentication<'a> {
     expected: Expected,
     /// The earlier session, if the client authenticates again.
     before: Option<Session>,
+    /// The user for whom the client tries a password. Empty for other kinds of credentials.
+    pub claimed: String,
 }
 
 impl<'a> Authentication<'a> {
@@ -111,6 +113,7 @@ impl<'a> Authentication<'a> {
             peer: peer.clone(),
             expected: Expected::VersionsOrMechanism,
             before,
+            claimed: String::new(),
         }
     }
 
@@ -250,7 +253,11 @@ impl<'a> Authentication<'a> {
         };
         let mechanism = *mechanism;
         let users = UserDirectory::of(self.users, &self.peer.listener, mechanism);
-        match server.step(&users, token) {
+        let step = server.step(&users, token);
+        if let Some(user) = users.claimed.into_inner() {
+            self.claimed = user;
+        }
+        match step {
             Ok(Step::Ask(token)) => Ok(Judged::Ask(token)),
             Ok(Step::Done(token, proven)) => {
                 let (session, lifetime) = self.session(mechanism, &proven)?;

@@ -2,7 +2,7 @@
 //!
 //! Guessers reconnect after each failure and use many connections at once, so the delay after failed logins adds up per
 //! address. If only failures were delayed, guessers could treat a late response as a wrong guess and go on. So a
-//! successful login from the same address is delayed as well, unless the same user has logged in from there before.
+//! successful login of the same user from the same address is delayed as well, unless that user has logged in from there before.
 //! This way, one client with an old password does not slow down the other clients behind its address.
 
 use ottla_base::clock::{Uptime, milliseconds};
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Longest delay of a login. It is short because other clients may share the address of a guesser.
 const LONGEST_MS: i64 = 1_000;
 
-/// When this many addresses are remembered, those without a delay are removed.
+/// When this many delays are remembered, those that are over are removed.
 const MANY: usize = 1_000;
 
 /// Maximum number of remembered pairs of an address and a user.
@@ -49,8 +49,8 @@ pub enum Outcome {
 #[derive(Default)]
 pub struct Logins {
     by_listener: Mutex<BTreeMap<Arc<str>, Counts>>,
-    /// The time until which logins from an address are delayed.
-    delayed: Mutex<HashMap<IpAddr, Uptime>>,
+    /// The time until which logins are delayed, by the hash of an address, and by that of an address and a user.
+    delayed: Mutex<HashMap<u64, Uptime>>,
     /// Hashes of pairs of an address and a user who has logged in from there, with the time of the first response.
     proven: Mutex<HashMap<u64, Uptime>>,
     hashes: RandomState,
@@ -77,27 +77,30 @@ impl Logins {
 
     /// Counts a failed login from this address, which adds `penalty_ms` to its delay. Returns how long to delay the
     /// response.
-    pub fn wrong(&self, address: IpAddr, penalty_ms: i64, now: Uptime) -> Duration {
+    pub fn wrong(&self, address: IpAddr, user: &str, penalty_ms: i64, now: Uptime) -> Duration {
         let mut delayed = self.delayed.lock();
-        if delayed.len() >= MANY {
+        // Only before the map would grow, because a guesser may try thousands of names in a second.
+        if delayed.len() + 2 > delayed.capacity().max(MANY) {
             delayed.retain(|_, until| *until > now);
         }
-        let until = delayed.entry(neighbourhood(address)).or_insert(now);
-        *until = ((*until).max(now) + penalty_ms).min(now + LONGEST_MS);
-        now.until(*until).max(milliseconds(penalty_ms))
+        let address = neighbourhood(address);
+        let keys = [self.hashes.hash_one(address), self.hashes.hash_one((address, user))];
+        let before = delayed.get(&keys[0]).map_or(now, |until| now.max(*until));
+        let until = (before + penalty_ms).min(now + LONGEST_MS);
+        delayed.extend(keys.map(|key| (key, until)));
+        now.until(until).max(milliseconds(penalty_ms))
     }
 
     /// Remembers a successful login from this address. Returns how long to delay the response.
     pub fn correct(&self, address: IpAddr, user: &str, now: Uptime) -> Duration {
-        let address = neighbourhood(address);
-        let delayed_until = self.delayed.lock().get(&address).copied().unwrap_or(now);
+        let key = self.hashes.hash_one((neighbourhood(address), user));
+        let delayed_until = self.delayed.lock().get(&key).copied().unwrap_or(now);
         let mut proven = self.proven.lock();
         // Forgetting is safe: it only means that the next login of each user may be delayed once more.
         if proven.len() >= MOST_PROVEN {
             proven.clear();
         }
         // A second login must wait as long as the first one. Otherwise it would tell a guesser the result early.
-        let key = self.hashes.hash_one((address, user));
         now.until(*proven.entry(key).or_insert(delayed_until))
     }
 }
@@ -124,17 +127,18 @@ mod tests {
             ["2001:db8::1", "2001:db8::ffff:1", "2001:db8:0:1::1"].map(|text| text.parse().expect(text));
         assert_eq!(logins.correct(guesser, "0", now), Duration::ZERO);
         for (tries, delay_ms) in [(1, 100), (2, 300), (50, 1_000)] {
-            let last = (0..tries).map(|_| logins.wrong(guesser, PENALTY_MS, now)).last();
-            assert_eq!(last, Some(Duration::from_millis(delay_ms)));
             let user = tries.to_string();
+            let last = (0..tries).map(|_| logins.wrong(guesser, &user, PENALTY_MS, now)).last();
+            assert_eq!(last, Some(Duration::from_millis(delay_ms)));
             assert_eq!(
                 logins.correct(neighbour, &user, now),
                 Duration::from_millis(delay_ms),
                 "{tries}"
             );
         }
-        assert_eq!(logins.correct(other, "a", now), Duration::ZERO);
-        assert_eq!(logins.correct(guesser, "a", now + LONGEST_MS), Duration::ZERO);
+        assert_eq!(logins.correct(other, "50", now), Duration::ZERO);
+        assert_eq!(logins.correct(guesser, "another user", now), Duration::ZERO);
+        assert_eq!(logins.correct(guesser, "50", now + LONGEST_MS), Duration::ZERO);
     }
 
     #[test]
@@ -142,24 +146,25 @@ mod tests {
         let (logins, now) = (Logins::default(), Uptime(9_000));
         let address = Ipv4Addr::LOCALHOST.into();
         logins.correct(address, "known", now);
-        logins.wrong(address, PENALTY_MS, now);
+        logins.wrong(address, "new", PENALTY_MS, now);
+        logins.wrong(address, "known", PENALTY_MS, now);
         assert_eq!(logins.correct(address, "known", now), Duration::ZERO);
         for _ in 0..2 {
             assert_eq!(logins.correct(address, "new", now), Duration::from_millis(100));
         }
-        logins.wrong(address, PENALTY_MS, now + PENALTY_MS);
+        logins.wrong(address, "new", PENALTY_MS, now + PENALTY_MS);
         assert_eq!(logins.correct(address, "new", now + PENALTY_MS), Duration::ZERO);
     }
 
     #[test]
     fn addresses_whose_login_delay_has_expired_are_forgotten() {
         let logins = Logins::default();
-        for second in 0..3_u32 {
+        for second in 0..30_u32 {
             for number in 0..MANY as u32 {
                 let address = Ipv4Addr::from_bits(second * 1_000_000 + number).into();
-                logins.wrong(address, PENALTY_MS, Uptime(i64::from(second) * 1_000));
+                logins.wrong(address, "a", PENALTY_MS, Uptime(i64::from(second) * 1_000));
             }
         }
-        assert!(logins.delayed.lock().len() <= MANY);
+        assert!(logins.delayed.lock().len() <= 8 * MANY);
     }
 }

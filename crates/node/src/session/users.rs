@@ -28,6 +28,7 @@ use ottla_decisions::auth::sasl::{Mechanism, Proven, Token, Users, missing, same
 use ottla_decisions::auth::tokens::{Secret, is_expired, parts};
 use ottla_decisions::auth::{jaas, scram};
 use ottla_decisions::metadata::{Image, ScramCredential};
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -99,6 +100,8 @@ pub struct UserDirectory {
     #[cfg(feature = "gssapi")]
     listener: String,
     now: Timestamp,
+    /// The user whose password or SCRAM keys a login has asked for.
+    pub claimed: OnceCell<String>,
 }
 
 impl UserDirectory {
@@ -115,6 +118,7 @@ impl UserDirectory {
             #[cfg(feature = "gssapi")]
             listener: listener.to_owned(),
             now: sources.clock.now(),
+            claimed: OnceCell::new(),
         }
     }
 }
@@ -194,6 +198,7 @@ pub fn check(config: &BrokerConfig, listener: &str) -> Result<(), String> {
 
 impl Users for UserDirectory {
     fn has_password(&self, user: &str, password: &str) -> bool {
+        self.claimed.get_or_init(|| user.to_owned());
         let key = format!("user_{user}");
         let own = self.login.as_ref().filter(|login| login.module == PLAIN);
         let known = own.and_then(|login| login.options.get(&key));
@@ -223,6 +228,7 @@ impl Users for UserDirectory {
     }
 
     fn scram(&self, user: &str, hash: scram::Mechanism) -> Option<ScramCredential> {
+        self.claimed.get_or_init(|| user.to_owned());
         // Also computed for existing users, so that the response time does not reveal which users exist.
         let made_up = self.made_up(user, hash);
         self.image.scram(user, hash as i8).cloned().or(made_up)
