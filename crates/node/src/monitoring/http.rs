@@ -6,6 +6,7 @@
 use ottla_base::percent::decode_leniently;
 use ottla_base::system;
 use ottla_base::system::{TcpListener, TcpStream};
+use rustix::process::{Resource, getrlimit};
 use std::borrow::Cow;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +17,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 
-/// Maximum number of open connections; more wait in the system's queue.
+/// Maximum number of connections that have sent nothing yet; more wait in the system's queue. They take hardly any memory.
+const MOST_SILENT: u64 = 1_024;
+/// Maximum number of connections whose request is being read or answered.
 const MOST_CONNECTIONS: usize = 64;
 /// Maximum number of requests that are handled at once, except logins, `/health` and `/metrics`. All other
 /// connections only send or receive, and can be closed to make room.
@@ -71,6 +74,8 @@ pub struct Request {
     pub is_cross_site: bool,
     /// Whether a proxy says that it has forwarded this request.
     pub is_forwarded: bool,
+    /// Whether it has a header that browsers always send, and that scripts cannot remove.
+    is_of_browser: bool,
     /// Host name in the request; `None` for an IP address or `localhost`.
     host_name: Option<String>,
 }
@@ -81,12 +86,13 @@ impl Request {
     /// or by one of its own names.
     ///
     /// On addresses other than loopback, names without a dot are accepted, too, because only the local network can define
-    /// those. There, probes and Prometheus may use any name for `/health` and `/metrics`.
+    /// those. There, probes and Prometheus may use any name for `/health` and `/metrics`, but browsers may not.
     fn may_be_answered(&self, is_local: bool, is_own: impl Fn(&str) -> bool) -> bool {
+        let is_probe = !self.is_of_browser && [HEALTH, METRICS].contains(&self.path.as_str());
         match &self.host_name {
             None => true,
             Some(name) if is_own(name) => true,
-            Some(name) => !is_local && (!name.contains('.') || [HEALTH, METRICS].contains(&self.path.as_str())),
+            Some(name) => !is_local && (!name.contains('.') || is_probe),
         }
     }
 
@@ -126,7 +132,10 @@ pub trait Site: Clone + Send + Sync + 'static {
 
 /// Limits for open connections, and for requests that are handled at the same time.
 struct Places {
-    connections: Arc<Semaphore>,
+    silent: Arc<Semaphore>,
+    /// Time limit for the first byte while all of `silent` are in use.
+    patience_to_begin: Duration,
+    connections: Semaphore,
     turns: Semaphore,
     scrapes: Semaphore,
     logins: Semaphore,
@@ -134,15 +143,20 @@ struct Places {
 
 /// Serves until `stop` changes. Each connection gets one response and is closed.
 pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::Receiver<bool>) {
+    let open_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let silent = (open_files / 32).clamp(16, MOST_SILENT) as usize;
     let places = Arc::new(Places {
-        connections: Arc::new(Semaphore::new(MOST_CONNECTIONS)),
+        silent: Arc::new(Semaphore::new(silent)),
+        // With more places, each connection gets more time, and the system's queue still moves just as fast.
+        patience_to_begin: PATIENCE_TO_ASK * silent.div_ceil(MOST_CONNECTIONS) as u32,
+        connections: Semaphore::new(MOST_CONNECTIONS),
         turns: Semaphore::new(MOST_ANSWERED),
         scrapes: Semaphore::new(MOST_SCRAPES),
         logins: Semaphore::new(MOST_LOGINS),
     });
     loop {
         // The semaphore is never closed.
-        let Ok(place) = places.connections.clone().acquire_owned().await else {
+        let Ok(place) = places.silent.clone().acquire_owned().await else {
             return;
         };
         let accepted = tokio::select! {
@@ -155,9 +169,14 @@ pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::R
         };
         let (site, places) = (site.clone(), places.clone());
         system::spawn(async move {
+            let serving = async {
+                unless_crowded(&places.silent, places.patience_to_begin, stream.readable()).await?;
+                let _connection = places.connections.acquire().await;
+                drop(place);
+                Box::pin(exchange(stream, peer.ip().to_canonical(), &site, &places)).await
+            };
             // An error means that the client has disconnected, so it can be ignored.
-            let _ = timeout(PATIENCE, exchange(stream, peer.ip().to_canonical(), &site, &places)).await;
-            drop(place);
+            let _ = timeout(PATIENCE, serving).await;
         });
     }
 }
@@ -167,10 +186,7 @@ async fn exchange(mut stream: TcpStream, peer: IpAddr, site: &impl Site, places:
     let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     let is_local = stream.local_addr().is_ok_and(is_loopback);
     let mut is_head = false;
-    let response = match places
-        .unless_others_wait(PATIENCE_TO_ASK, read(&mut stream, peer))
-        .await?
-    {
+    let response = match unless_crowded(&places.connections, PATIENCE_TO_ASK, read(&mut stream, peer)).await? {
         Parsed::Request(request) if !request.may_be_answered(is_local, |name| site.is_called(name)) => {
             Response::text(403, "call this node by its address or by its advertised name\n")
         }
@@ -193,7 +209,7 @@ async fn exchange(mut stream: TcpStream, peer: IpAddr, site: &impl Site, places:
     let body = if is_head { &[][..] } else { &response.body };
     for piece in body.chunks(PIECE) {
         let writing = stream.write_all(piece);
-        places.unless_others_wait(PATIENCE_IN_A_CROWD, writing).await?;
+        unless_crowded(&places.connections, PATIENCE_IN_A_CROWD, writing).await?;
     }
     stream.shutdown().await
 }
@@ -202,23 +218,23 @@ impl Places {
     /// Waits until another request may be handled.
     async fn turn<'a>(&self, turns: &'a Semaphore) -> io::Result<SemaphorePermit<'a>> {
         let turn = async { turns.acquire().await.map_err(io::Error::other) };
-        self.unless_others_wait(PATIENCE_TO_ASK, turn).await
+        unless_crowded(&self.connections, PATIENCE_TO_ASK, turn).await
     }
+}
 
-    /// Runs a step, but gives up if it takes longer than `patience` while all connections are in use. Otherwise silent
-    /// clients could keep a health probe from getting its response.
-    async fn unless_others_wait<T>(
-        &self,
-        patience: Duration,
-        step: impl Future<Output = io::Result<T>>,
-    ) -> io::Result<T> {
-        let mut step = pin!(step);
-        loop {
-            match timeout(patience, &mut step).await {
-                Ok(done) => return done,
-                Err(_) if self.connections.available_permits() == 0 => return Err(io::ErrorKind::TimedOut.into()),
-                Err(_) => {}
-            }
+/// Runs a step, but gives up if it takes longer than `patience` while all `places` are in use. Otherwise silent
+/// clients could keep a health probe from getting its response.
+async fn unless_crowded<T>(
+    places: &Semaphore,
+    patience: Duration,
+    step: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let mut step = pin!(step);
+    loop {
+        match timeout(patience, &mut step).await {
+            Ok(done) => return done,
+            Err(_) if places.available_permits() == 0 => return Err(io::ErrorKind::TimedOut.into()),
+            Err(_) => {}
         }
     }
 }
@@ -313,6 +329,7 @@ fn parse(bytes: &[u8], peer: IpAddr) -> Parsed {
         token: authorization.and_then(|text| Some(text.strip_prefix("Bearer ")?.to_owned())),
         is_cross_site: headers.is_cross_site(method),
         is_forwarded: FORWARDING.iter().any(|name| headers.get(name).is_some()),
+        is_of_browser: headers.get("accept-language").is_some(),
         host_name: headers.get("host").and_then(|host| host_name(&host)),
     })
 }
@@ -403,6 +420,8 @@ mod tests {
                 .may_be_answered(is_local, |name| name == "own.example");
             assert_eq!(answered, may, "{host} {path}");
         }
+        let of_browser = request("GET /metrics HTTP/1.1\r\nHost: evil.example\r\nAccept-Language: en\r\n\r\n");
+        assert!(!of_browser.unwrap().may_be_answered(false, |_| false));
     }
 
     #[test]
