@@ -45,9 +45,11 @@ pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
     (u128::from_be_bytes(id) >> 65) as i64
 }
 
+const TOPIC_IDS: (&str, OffsetOf) = (checkpoint::TOPIC_IDS, |hosted| Some(short_id(hosted.log.topic_id())));
+
 /// Numbers that are saved for each log at a clean shutdown, so that the next start can detect missing data.
 const CLOSED: [(&str, OffsetOf); 3] = [
-    (checkpoint::CLOSED_IDS, |hosted| Some(short_id(hosted.log.topic_id()))),
+    TOPIC_IDS,
     (checkpoint::CLOSED_SIZES, |hosted| {
         Offset::try_from(hosted.log.size()).ok()
     }),
@@ -95,9 +97,12 @@ impl LogDirs {
         self.checkpoint(&KEPT[0])
     }
 
-    /// Called every 5 s and at shutdown.
+    /// Called every 5 s and at shutdown. This also stores the topic ids of new logs.
     pub fn checkpoint_high_watermarks(&self) -> Vec<FailedDir> {
-        self.checkpoint(&KEPT[1])
+        [KEPT[1], TOPIC_IDS]
+            .iter()
+            .flat_map(|kept| self.checkpoint(kept))
+            .collect()
     }
 
     /// Called every 60 s and at shutdown.

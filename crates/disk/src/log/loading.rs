@@ -89,16 +89,27 @@ impl FoundFolder {
         })
     }
 
-    /// For a folder without a topic id: whether the notes of the last process show that it is not the log of this topic.
-    fn is_of_older_topic(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
+    /// For a folder without a topic id: whether the notes of the last process show that it held another topic.
+    fn had_other_topic(&self, key: &TopicPartition, topic_id: Uuid) -> bool {
+        let was_killed = !self.dir.last_stop.clean;
+        if was_killed && self.dir.extents.of(topic_id, self.partition).is_some() {
+            return false;
+        }
+        match self.checkpoints.topic_ids.get(key) {
+            Some(id) => ![NOT_OPENED, short_id(topic_id)].contains(id),
+            None => was_killed && self.dir.extents.excludes(topic_id, self.partition),
+        }
+    }
+
+    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process ended.
+    fn has_other_size(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let Some(had) = self.extent_at_stop(key, topic_id) else {
-            return Ok(!self.dir.last_stop.clean && self.dir.extents.excludes(topic_id, self.partition));
+            return Ok(false);
         };
-        let closed_id = self.checkpoints.closed_ids.get(key);
         let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
         // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
         let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;
-        Ok(closed_id.is_some_and(|id| *id != short_id(topic_id)) || (bytes != had.bytes && !has_last_write))
+        Ok(bytes != had.bytes && !has_last_write)
     }
 }
 
@@ -116,7 +127,7 @@ struct Checkpoints {
     cleaned: Offsets,
     closed_sizes: Offsets,
     closed_lists: Offsets,
-    closed_ids: Offsets,
+    topic_ids: Offsets,
 }
 
 impl LogDirs {
@@ -211,7 +222,7 @@ impl LogDirs {
         } else {
             HashSet::new()
         };
-        let closed_ids = at_clean_stop(dir, checkpoint::CLOSED_IDS)?;
+        let closed_ids = at_clean_stop(dir, checkpoint::TOPIC_IDS)?;
         for key @ (topic, partition) in &known {
             let Some(id) = catalogue.topic_id(topic, *partition, None) else {
                 continue;
@@ -277,7 +288,7 @@ impl LogDirs {
             cleaned: dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?,
             closed_sizes: at_clean_stop(dir, checkpoint::CLOSED_SIZES)?,
             closed_lists: at_clean_stop(dir, checkpoint::CLOSED_LISTS)?,
-            closed_ids: at_clean_stop(dir, checkpoint::CLOSED_IDS)?,
+            topic_ids: dir.checkpoint(checkpoint::TOPIC_IDS, &mut Vec::new())?,
         });
         dir.forget_clean_stop()?;
         let mut found = Vec::new();
@@ -430,11 +441,11 @@ impl LogDirs {
         let known = catalogue.topic_id(&found.topic, found.partition, told);
         let mut known = known.filter(|id| told.is_none_or(|told| told == *id));
         let key = (found.topic.clone(), found.partition);
-        // With other replicas, a log without a topic id is copied again.
+        // With other replicas, a log that has no topic id and a wrong size is copied again.
+        let is_alone = || !catalogue.is_replicated(&found.topic, found.partition);
         if let Some(id) = known
             && told.is_none()
-            && !catalogue.is_replicated(&found.topic, found.partition)
-            && found.is_of_older_topic(&key, id)?
+            && (found.had_other_topic(&key, id) || (is_alone() && found.has_other_size(&key, id)?))
         {
             known = None;
         }

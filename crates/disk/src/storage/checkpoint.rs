@@ -21,8 +21,8 @@ pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 pub(crate) const CLOSED_SIZES: &str = ".ottla_closed";
 /// Not a file of Kafka: the number of aborted transactions in the indexes of each log at a clean shutdown.
 pub(crate) const CLOSED_LISTS: &str = ".ottla_aborted";
-/// Not a file of Kafka: a part of each log's topic id at a clean shutdown.
-pub(crate) const CLOSED_IDS: &str = ".ottla_ids";
+/// Not a file of Kafka: a part of each log's topic id, in case `partition.metadata` is lost.
+pub(crate) const TOPIC_IDS: &str = ".ottla_ids";
 
 /// Enough for millions of partitions. A larger file is damaged.
 const MAX_BYTES: u64 = 1 << 30;

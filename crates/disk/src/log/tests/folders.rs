@@ -1079,6 +1079,21 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had
 }
 
 #[test]
+fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_the_checkpoint_names_another_topic() {
+    for (topic_id, strays) in [(TOPIC_ID, 0), (Uuid([9; 16]), 1)] {
+        let broker = Broker::start();
+        let made = broker
+            .dirs
+            .get_or_create(("t", 0), topic_id, Choice::FewestLogs, settings(), NOW);
+        drop(made.unwrap());
+        broker.fill(0, 3);
+        assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
+        std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
+        assert_eq!(broker.restart(false).1.strays.len(), strays);
+    }
+}
+
+#[test]
 fn a_topic_can_be_created_again_before_its_move_is_finished() {
     let broker = Broker::start();
     broker.create(0);
