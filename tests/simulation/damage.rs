@@ -37,6 +37,10 @@ pub enum Damage {
     OldFolder,
     /// The same, but as rsync does it: files that are equal to their copy stay untouched.
     OldFolderInPlace,
+    /// The same, but the hidden files of the log dir stay, as with `rm -r dir/*; cp -r copy/* dir`.
+    OldVisibleFiles,
+    /// Copies the old files over the folder, and removes nothing.
+    OldFilesOnTop,
     /// Removes the first segment of some partitions that have several.
     MissingFirstSegment,
     /// Removes their last segment that has records.
@@ -64,7 +68,7 @@ pub enum Damage {
     ForeignLogStarts,
 }
 
-const ALL: [Damage; 15] = [
+const ALL: [Damage; 17] = [
     Damage::MissingLogs,
     Damage::MissingFiles,
     Damage::EmptyFiles,
@@ -73,6 +77,8 @@ const ALL: [Damage; 15] = [
     Damage::OldPartitions,
     Damage::OldFolder,
     Damage::OldFolderInPlace,
+    Damage::OldVisibleFiles,
+    Damage::OldFilesOnTop,
     Damage::MissingFirstSegment,
     Damage::MissingLastSegment,
     Damage::EmptyDisk,
@@ -115,12 +121,15 @@ impl Damage {
                 fs::write(folder.join("meta.properties"), identity)?;
             }
             // A copy that has only just begun is no folder of a node yet.
-            Damage::OldFolder if copy.join("meta.properties").exists() => {
+            Damage::OldFolder | Damage::OldFolderInPlace | Damage::OldVisibleFiles | Damage::OldFilesOnTop
+                if !copy.join("meta.properties").exists() => {}
+            Damage::OldFolder => {
                 log_dirs::empty(&folder)?;
                 copy_folder(&copy, &folder)?;
             }
-            Damage::OldFolderInPlace if copy.join("meta.properties").exists() => restore_changed(&copy, &folder)?,
-            Damage::OldFolder | Damage::OldFolderInPlace => {}
+            Damage::OldFolderInPlace => restore_changed(&copy, &folder)?,
+            Damage::OldVisibleFiles => restore_visible(&copy, &folder)?,
+            Damage::OldFilesOnTop => copy_folder(&copy, &folder)?,
             Damage::WrongCheckpoints => damage_checkpoints(&folder, &copy)?,
             Damage::ForeignLogStarts => {
                 hit.iter().try_for_each(fs::remove_dir_all)?;
@@ -368,14 +377,39 @@ fn copy_of(dir: &Path) -> PathBuf {
 fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for path in sorted(from)? {
-        let target = to.join(path.file_name().unwrap_or_default());
-        if path.is_dir() {
-            copy_folder(&path, &target)?
-        } else {
-            fs::copy(&path, &target).map(drop)?
-        }
+        copy_into(&path, to)?;
     }
     Ok(())
+}
+
+/// Copies a file or a folder into a folder.
+fn copy_into(path: &Path, folder: &Path) -> io::Result<()> {
+    let target = folder.join(path.file_name().unwrap_or_default());
+    if path.is_dir() {
+        copy_folder(path, &target)
+    } else {
+        fs::copy(path, &target).map(drop)
+    }
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        fs::remove_dir_all(path)
+    } else {
+        fs::remove_file(path)
+    }
+}
+
+fn restore_visible(copy: &Path, folder: &Path) -> io::Result<()> {
+    let is_visible = |path: &&PathBuf| !path.file_name().unwrap_or_default().to_string_lossy().starts_with('.');
+    sorted(folder)?
+        .iter()
+        .filter(is_visible)
+        .try_for_each(|path| remove(path))?;
+    sorted(copy)?
+        .iter()
+        .filter(is_visible)
+        .try_for_each(|path| copy_into(path, folder))
 }
 
 /// Makes a folder equal to its copy. Changed files are replaced by new ones.
@@ -383,11 +417,7 @@ fn restore_changed(copy: &Path, folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     for path in sorted(folder)? {
         if !copy.join(path.file_name().unwrap_or_default()).exists() {
-            if path.is_dir() {
-                fs::remove_dir_all(path)?
-            } else {
-                fs::remove_file(path)?
-            }
+            remove(&path)?;
         }
     }
     for path in sorted(copy)? {
@@ -416,13 +446,8 @@ async fn copy_slowly(folder: &Path) -> io::Result<()> {
     let _ = fs::remove_dir_all(&copy);
     fs::create_dir_all(&copy)?;
     for path in sorted(folder)? {
-        let target = copy.join(path.file_name().unwrap_or_default());
         // Files that are renamed or removed during the copy are skipped.
-        let _ = if path.is_dir() {
-            copy_folder(&path, &target)
-        } else {
-            fs::copy(&path, &target).map(drop)
-        };
+        let _ = copy_into(&path, &copy);
         sleep(Duration::from_millis(chance::below(50))).await;
     }
     Ok(())

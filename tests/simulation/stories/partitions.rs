@@ -80,6 +80,12 @@ pub const ALL: &[Story] = &[
     story("last-leader-is-restored", CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::OldFolder))
     }),
+    story("last-leader-gets-old-visible-files", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks(stage, Damage::OldVisibleFiles))
+    }),
+    story("last-leader-gets-old-files-on-top", CLUSTER, |stage| {
+        Box::pin(last_leader_lacks(stage, Damage::OldFilesOnTop))
+    }),
     story("last-leader-lacks-logs", CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::MissingLogs))
     }),
@@ -339,6 +345,11 @@ async fn last_leader_lacks_start(stage: &Stage) {
 async fn last_leader_lacks(stage: &Stage, damage: Damage) {
     let partition = NUMBERS.partition(0);
     set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    // The copy has what is left of an earlier stop.
+    stage.cluster.stop(3).await;
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.write_sized(partition, 1, 100, PATIENCE).await;
     take_copy(3).await.expect("a copy");
     for broker in [1, 2] {
         stage.write_sized(partition, 10, 4_000, PATIENCE).await;

@@ -162,6 +162,21 @@ impl Dir {
         last_stop::forget_clean(&self.path)
     }
 
+    /// Removes what the last clean shutdown has noted about the logs. In a backup of the running broker, these files could later
+    /// replace those of a newer shutdown, and hide that the logs are old.
+    pub(crate) fn forget_closed_logs(&self) -> io::Result<()> {
+        for name in [
+            checkpoint::CLOSED_SIZES,
+            checkpoint::CLOSED_ENDS,
+            checkpoint::CLOSED_LISTS,
+        ] {
+            if self.checkpoints.lock().remove(name).is_some() {
+                remove_if_there(&self.path.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Notes the incarnation id of the broker that writes to this dir from now on.
     pub(crate) fn begin(&self, incarnation: Uuid) -> io::Result<()> {
         last_stop::write_running(&self.path, &self.last_stop.intact, incarnation)

@@ -48,8 +48,9 @@ pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
 const TOPIC_IDS: (&str, OffsetOf) = (checkpoint::TOPIC_IDS, |hosted| Some(short_id(hosted.log.topic_id())));
 
 /// Numbers that are saved for each log at a clean shutdown, so that the next start can detect missing data.
-const CLOSED: [(&str, OffsetOf); 3] = [
+const CLOSED: [(&str, OffsetOf); 4] = [
     TOPIC_IDS,
+    (checkpoint::CLOSED_ENDS, |hosted| Some(hosted.log.end_offset())),
     (checkpoint::CLOSED_SIZES, |hosted| {
         Offset::try_from(hosted.log.size()).ok()
     }),

@@ -238,6 +238,7 @@ impl LogDirs {
         }
         let lost = losses::add(dir.path(), lost)?;
         dir.extents.finish_loading();
+        dir.forget_closed_logs()?;
         Ok(lost)
     }
 
@@ -281,8 +282,12 @@ impl LogDirs {
 
     /// Reads the checkpoints of a dir, removes its marker of a clean shutdown, and returns the folders to open.
     fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<Vec<FoundFolder>> {
+        let mut recovery_points = dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?;
+        // That file may be lost, or come from the same backup as the logs.
+        let closed_ends = at_clean_stop(dir, checkpoint::CLOSED_ENDS)?;
+        recovery_points.extend(closed_ends.into_iter().filter(|(_, end)| *end != NOT_OPENED));
         let checkpoints = Arc::new(Checkpoints {
-            recovery_points: dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?,
+            recovery_points,
             high_watermarks: dir.checkpoint(checkpoint::HIGH_WATERMARKS, warnings)?,
             log_starts: dir.checkpoint(checkpoint::LOG_STARTS, warnings)?,
             cleaned: dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?,

@@ -19,6 +19,8 @@ pub(crate) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// Not a file of Kafka: the size of each log at a clean shutdown.
 pub(crate) const CLOSED_SIZES: &str = ".ottla_closed";
+/// Not a file of Kafka: each log's end offset at a clean shutdown. Unlike the recovery points, it says which shutdown that was.
+pub(crate) const CLOSED_ENDS: &str = ".ottla_ends";
 /// Not a file of Kafka: the number of aborted transactions in the indexes of each log at a clean shutdown.
 pub(crate) const CLOSED_LISTS: &str = ".ottla_aborted";
 /// Not a file of Kafka: a part of each log's topic id, in case `partition.metadata` is lost.
