@@ -130,14 +130,15 @@ fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Resu
 }
 
 /// Moves the log start offset of one partition, and returns the new one. Only committed records can be deleted, and
-/// only if the topic's `cleanup.policy` includes `delete`.
+/// not if the topic's `cleanup.policy` is only `compact`.
 async fn delete(partition: Arc<Partition>, before: Offset) -> Result<Offset, ErrorCode> {
     let high_watermark = partition.log().high_watermark();
     let before = if before == ALL { high_watermark } else { before };
     if before < 0 || before > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    if !partition.log().settings().delete {
+    let settings = partition.log().settings();
+    if settings.batches.compacted && !settings.delete {
         return Err(ErrorCode::PolicyViolation);
     }
     let deleted = spawn_blocking(move || partition.delete_records(before));
