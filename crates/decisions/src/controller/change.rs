@@ -81,8 +81,8 @@ impl Controller {
 
     /// `min.insync.replicas`, but at most the number of replicas.
     fn min_isr(&self, topic: &Topic) -> usize {
-        let own = self.topic_value(&topic.name, "min.insync.replicas");
-        let own = own.and_then(|value| value.trim().parse::<i32>().ok());
+        let own = self.image().topic_value(&topic.name, "min.insync.replicas");
+        let own = own.and_then(|value| value.parse::<i32>().ok());
         let configured = own.unwrap_or(self.configuration.topic_defaults.min_insync_replicas);
         let replicas = topic
             .partitions()

@@ -506,6 +506,21 @@ mod tests {
     }
 
     #[test]
+    fn the_controller_ignores_the_same_characters_around_min_insync_replicas_as_brokers() {
+        let mut world = World::with_brokers(2);
+        world.topic("a", 1, 2);
+        assert_eq!(
+            alter(&mut world, 2, "a", &[("min.insync.replicas", 0, Some("\x012"))]).0,
+            0
+        );
+        world.fence(0);
+        assert_eq!(
+            world.image().topic("a").unwrap().partition(0).unwrap().eligible_leaders,
+            [0]
+        );
+    }
+
+    #[test]
     fn changing_min_insync_replicas_clears_the_eligible_leader_replicas() {
         let mut world = World::with_brokers(2);
         world.topic("a", 1, 2);

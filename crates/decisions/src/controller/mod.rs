@@ -333,14 +333,10 @@ impl Controller {
         self.image().broker(broker).is_some_and(|broker| broker.is_active())
     }
 
-    fn topic_value(&self, topic: &str, key: &str) -> Option<&CompactString> {
-        self.image().topic_config(topic)?.get(key)
-    }
-
     /// The topic's `unclean.leader.election.enable`, or else the default from this node's configuration.
     fn unclean_election_allowed(&self, topic: &str) -> bool {
-        match self.topic_value(topic, "unclean.leader.election.enable") {
-            Some(value) => value.trim().eq_ignore_ascii_case("true"),
+        match self.image().topic_value(topic, "unclean.leader.election.enable") {
+            Some(value) => value.eq_ignore_ascii_case("true"),
             None => self.configuration.topic_defaults.unclean_leader_election,
         }
     }

@@ -10,6 +10,7 @@ use crate::metadata::{
 };
 use compact_str::CompactString;
 use imbl::{HashMap, OrdMap};
+use ottla_base::config::value::trim;
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -153,6 +154,11 @@ impl Image {
     /// The values that the topic overrides. Defaults from the broker's configuration are not included.
     pub fn topic_config(&self, name: &str) -> Option<&Arc<ConfigMap>> {
         self.configs.get(&ConfigResource::topic(name))
+    }
+
+    /// One of a topic's own configs, trimmed as the brokers trim it when they parse it.
+    pub fn topic_value(&self, topic: &str, key: &str) -> Option<&str> {
+        Some(trim(self.topic_config(topic)?.get(key)?))
     }
 
     pub fn configs(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<ConfigMap>)> {

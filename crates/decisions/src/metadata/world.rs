@@ -27,7 +27,7 @@ pub struct CoordinatorInputs {
 impl CoordinatorInputs {
     /// Maximum size of a batch for this topic. A batch must also fit into a segment.
     pub fn largest_batch(&self, topic: &str) -> usize {
-        let of_topic = |key: &str| -> Option<i32> { self.image.topic_config(topic)?.get(key)?.parse().ok() };
+        let of_topic = |key: &str| -> Option<i32> { self.image.topic_value(topic, key)?.parse().ok() };
         let largest = of_topic("max.message.bytes").unwrap_or_else(|| self.config.message_max_bytes());
         let segment = of_topic("segment.bytes").unwrap_or_else(|| self.config.values().int("log.segment.bytes"));
         usize::try_from(largest.min(segment)).unwrap_or(0)

@@ -40,7 +40,7 @@ impl DeadLetterTopic {
     /// the topic has to allow that. A topic that does not exist is returned only if it may be created.
     pub fn of(group: &str, image: &Image, config: &BrokerConfig) -> Result<DeadLetterTopic, String> {
         let name = Self::name(group, image).ok_or("the group has no dead-letter topic any more")?;
-        let of_topic = |key: &str| Some(image.topic_config(name)?.get(key)?.trim());
+        let of_topic = |key: &str| image.topic_value(name, key);
         let prefix = config.values().text("errors.deadletterqueue.topic.name.prefix");
         if name.starts_with("__") || !name.starts_with(prefix.unwrap_or_default()) {
             return Err(format!(

@@ -123,7 +123,7 @@ impl Throttles {
             (follower, "follower.replication.throttled.replicas"),
         ] {
             let gone = changes.topics_deleted.iter().map(|topic| (topic.id, None));
-            let list = |name: &str| Replicas::on(own, image.topic_config(name)?.get(key)?);
+            let list = |name: &str| Replicas::on(own, image.topic_value(name, key)?);
             let now = topics.iter().map(|topic| (topic.id, list(&topic.name)));
             throttle.put(gone.chain(now));
         }
