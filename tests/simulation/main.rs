@@ -62,13 +62,13 @@ fn main() -> ExitCode {
         };
         return run::run(value("--seed").unwrap_or(1), !has("--quiet"), Some(story));
     }
+    let from = value("--from").unwrap_or(1);
     if has("--stories") {
-        return seeds::tell_stories();
+        return seeds::tell_stories(from..from + value("--seeds").unwrap_or(1));
     }
     if let Some(seed) = value("--seed") {
         return run::run(seed, !has("--quiet"), None);
     }
-    let from = value("--from").unwrap_or(1);
     if has("--break-rules") {
         return seeds::break_rules(from);
     }

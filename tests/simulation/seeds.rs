@@ -2,6 +2,7 @@
 
 use crate::run::Focus;
 use crate::stories;
+use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -36,7 +37,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 29] = [
+const RULES_OF_STORIES: [(&str, &str); 30] = [
+    ("AwaitMissing", "damaged-coordinator-may-write-alone"),
     ("AwaitMissing", "last-leader-lacks-end"),
     ("AwaitMissing", "last-leader-is-restored"),
     ("CheckNewestImage", "slow-coordinator-and-new-topic"),
@@ -160,24 +162,22 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
     }
 }
 
-/// Runs each story once, and those that guard a rule once more without it.
-pub fn tell_stories() -> ExitCode {
+/// Runs each story with each of these seeds, which decide its timing. Those that guard a rule run once more without it.
+pub fn tell_stories(seeds: Range<u64>) -> ExitCode {
+    let runs = Vec::from_iter(seeds.flat_map(|seed| stories::all().map(move |story| (story.name, seed))));
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     on_all_cores(|| {
-        while let Some(story) = stories::all().nth(next.fetch_add(1, Ordering::Relaxed)) {
-            let name = story.name;
-            if let Err(why) = run_alone(&["--story", name], None) {
-                println!("{why}again: cargo test --features simulation --test simulation -- --story {name}\n");
+        while let Some((name, seed)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+            if let Err(why) = run_alone(&["--story", name, "--seed", &seed.to_string()], None) {
+                println!(
+                    "{why}again: cargo test --features simulation --test simulation -- --story {name} --seed {seed}\n"
+                );
                 failed.lock().expect("nobody panics with it").push(name);
             }
         }
     });
     let failed = failed.into_inner().expect("nobody panics with it");
-    println!(
-        "simulation: {} stories, {} failed {failed:?}",
-        stories::all().count(),
-        failed.len()
-    );
+    println!("simulation: {} stories, {} failed {failed:?}", runs.len(), failed.len());
     if break_rules_of_stories() == 0 && failed.is_empty() {
         ExitCode::SUCCESS
     } else {

@@ -137,7 +137,7 @@ async fn damaged_coordinator_starts_first(stage: &Stage) {
     stage.expect_commit(1).await;
 }
 
-/// The same with `min.insync.replicas` 1, which is the default. The other brokers come a moment later.
+/// The same with `min.insync.replicas` 1, which is the default. The other brokers come much later.
 async fn damaged_coordinator_may_write_alone(stage: &Stage) {
     stage.commit(1).await;
     set_config(TOPIC, "__consumer_offsets", "min.insync.replicas", "1").await;
@@ -147,7 +147,7 @@ async fn damaged_coordinator_may_write_alone(stage: &Stage) {
     }
     stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
     stage.cluster.start(3);
-    sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(15)).await;
     stage.cluster.start(1);
     stage.cluster.start(2);
     stage.expect_commit(1).await;

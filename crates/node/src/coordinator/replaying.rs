@@ -1,6 +1,6 @@
 //! Reads a partition of an internal topic from beginning to end, to rebuild the state of its coordinator.
 //!
-//! If the log is damaged and another replica is in sync, that one takes over. A new leader waits for one to join.
+//! If the log is damaged and another replica is in sync, that one takes over. A leader that is alone waits until all have had time to join.
 //! Otherwise records that cannot be read are skipped and logged, so that one bad record does not make the whole partition
 //! unavailable.
 
@@ -103,16 +103,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             }
         }
         if next == before {
-            if partition.step_aside(before).map_err(|error| error.to_string())? {
-                return Err(format!(
-                    "its log is damaged at offset {before}, so another replica has to lead"
-                ));
-            }
-            if !partition.has_enough_in_sync() || partition.expects_followers() {
-                return Err(format!(
-                    "its log is damaged at offset {before}, so it waits for the other replicas"
-                ));
-            }
+            check_only_copy(partition, before)?;
             // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this
             // partition.
             next = log.fence(before).map_err(|error| error.to_string())?;
@@ -130,6 +121,22 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
         }
     }
     Ok(())
+}
+
+/// Fails if another replica may have the records that are damaged at this offset.
+fn check_only_copy(partition: &Partition, offset: Offset) -> Result<(), String> {
+    let consequence = if partition.step_aside(offset).map_err(|error| error.to_string())? {
+        "another replica has to lead".into()
+    } else if !partition.has_enough_in_sync() || partition.expects_followers() {
+        "it waits for the other replicas".into()
+    } else if let Some(broker) = partition.awaited_follower() {
+        format!(
+            "it waits for broker {broker}. To give these records up, set unclean.leader.election.enable=true for the topic"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(format!("its log is damaged at offset {offset}, so {consequence}"))
 }
 
 /// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is aborted by

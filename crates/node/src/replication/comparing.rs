@@ -65,6 +65,8 @@ struct Report {
     heard: Uptime,
     /// The leader epoch and the offset at which its log ends, if it has named them.
     end: Option<(LeaderEpoch, Offset)>,
+    /// Whether it has records that it will copy again, and so names no log end.
+    is_damaged: bool,
     /// The fetch that has shown a better log than the leader's.
     better: Option<FollowerFetch>,
 }
@@ -133,6 +135,7 @@ impl Comparison {
         let is_valid = |epoch: &LeaderEpoch| (0..self.leader_epoch).contains(epoch);
         // Without an epoch, the offset is not that of a log (`BEHIND_ALL_LOGS`).
         if !is_valid(&epoch) {
+            report.is_damaged |= fetch.offset > self.end;
             return;
         }
         let has_all = epoch == self.epoch || (self.is_empty && epoch > self.epoch);
@@ -206,6 +209,22 @@ impl Comparison {
     fn best_end(&self) -> Option<Offset> {
         let ends = self.followers.values().filter_map(|report| report.end);
         ends.max().filter(|_| self.has_hole).map(|(_, end)| end.min(self.end))
+    }
+
+    /// The offset below which followers must not fetch at first, so that none copies the hole and is elected, and the exceptions.
+    /// If no intact follower has the missing records, a damaged one may still have them.
+    fn floor(&self) -> (Option<Offset>, Vec<NodeId>) {
+        let damaged = self.followers.iter().filter(|(_, report)| report.is_damaged);
+        let damaged = Vec::from_iter(damaged.map(|(id, _)| *id));
+        let hole_end = self
+            .missing_until
+            .filter(|_| self.has_hole)
+            .map(|until| until.min(self.end));
+        if self.best_end() < hole_end && !damaged.is_empty() {
+            (hole_end, damaged)
+        } else {
+            (self.best_end(), Vec::new())
+        }
     }
 
     /// The response to a follower.
@@ -481,13 +500,17 @@ impl Partition {
     }
 
     fn begin_to_serve(&self, held: &mut Held) {
-        let best_end = held.comparison.take().and_then(|comparison| comparison.best_end());
+        let (floor, exempt) = held
+            .comparison
+            .take()
+            .map(|comparison| comparison.floor())
+            .unwrap_or_default();
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);
         if let Some(leader) = &held.leader {
             let mut leader = leader.lock();
             leader.begin_at(held.log.end_offset());
-            leader.refuse_below(best_end, self.brokers.now());
+            leader.refuse_below(floor, exempt, self.brokers.now());
             self.advance(held, &leader);
         }
     }

@@ -9,7 +9,7 @@ use crate::replication::partition::{Held, Partition};
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_base::types::{ErrorCode, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError};
 use ottla_schema::file_range::FileRange;
 use std::io;
@@ -81,6 +81,19 @@ impl Partition {
     /// Whether this broker leads, and complete replicas may still join the ISR.
     pub(crate) fn expects_followers(&self) -> bool {
         self.held().expects_followers(&self.brokers)
+    }
+
+    /// A follower that may have what is damaged here, but has had no chance yet to join the ISR.
+    pub(crate) fn awaited_follower(&self) -> Option<NodeId> {
+        let held = self.held();
+        let waits = !held.log.settings().unclean_leader_election && self.brokers.can_report_log_dirs();
+        let leader = held
+            .leader
+            .as_ref()
+            .filter(|_| waits && holds(Rule::AwaitMissing))?
+            .lock();
+        let mut late = leader.late_followers(self.brokers.longest_lag_ms(), self.brokers.now());
+        late.find(|id| self.brokers.is_registered(*id))
     }
 
     /// The log, for every reader that is not a follower. Fails while it has a hole and a complete replica leads or may take over soon,

@@ -122,7 +122,7 @@ impl Partition {
         let held = self.held();
         match held.leader.as_ref().map(Mutex::lock) {
             Some(mut leader) if leader.has_follower(id) => {
-                let is_admitted = leader.admits(offset, self.brokers.longest_lag_ms(), || self.brokers.now());
+                let is_admitted = leader.admits(id, offset, self.brokers.longest_lag_ms(), || self.brokers.now());
                 is_admitted.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
             }
             _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),

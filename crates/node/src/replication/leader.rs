@@ -49,6 +49,8 @@ const CLOSE_BEHIND_MS: i64 = 500;
 #[derive(Debug)]
 struct Floor {
     offset: Offset,
+    /// Followers that may fetch below the offset, because they copy their own damage again and have spares for the hole.
+    exempt: Vec<NodeId>,
     heard: Uptime,
     /// The highest offset that was fetched, and when that was for the first time.
     furthest: (Offset, Uptime),
@@ -66,6 +68,8 @@ struct Follower {
     caught_up: Option<Uptime>,
     /// Whether a reassignment is adding it.
     is_being_added: bool,
+    /// When it has fetched for the first time in this leader epoch.
+    first_fetch: Option<Uptime>,
     last_fetch: Option<LastFetch>,
 }
 
@@ -170,6 +174,7 @@ impl Leader {
                 // A replica that is in sync gets the full `replica.lag.time.max.ms` to catch up with the new leader.
                 caught_up: self.isr.contains(&id).then_some(now),
                 is_being_added: false,
+                first_fetch: None,
                 last_fetch: None,
             });
         }
@@ -185,19 +190,24 @@ impl Leader {
 
     /// Refuses fetches below this offset, as long as a follower fetches above it. The leader's log has a hole, so a follower
     /// that is further behind would copy it without these records, and could then be elected.
-    pub(crate) fn refuse_below(&mut self, offset: Option<Offset>, now: Uptime) {
+    pub(crate) fn refuse_below(&mut self, offset: Option<Offset>, exempt: Vec<NodeId>, now: Uptime) {
         self.floor = offset.map(|offset| Floor {
             offset,
+            exempt,
             heard: now,
             furthest: (offset, now),
         });
     }
 
     /// Whether a follower may fetch from this offset now.
-    pub(crate) fn admits(&mut self, offset: Offset, longest_lag_ms: i64, now: impl FnOnce() -> Uptime) -> bool {
+    pub(crate) fn admits(&mut self, id: NodeId, offset: Offset, longest_lag_ms: i64, now: impl Fn() -> Uptime) -> bool {
+        // Noted here, because a fetch that meets damage does not get as far as `fetched`.
+        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
+            follower.first_fetch.get_or_insert_with(&now);
+        }
         let Some(floor) = &mut self.floor else { return true };
         let now = now();
-        if offset < floor.offset {
+        if offset < floor.offset && !floor.exempt.contains(&id) {
             return self.floor.take_if(|floor| now - floor.heard > longest_lag_ms).is_some();
         }
         floor.heard = now;
@@ -212,6 +222,12 @@ impl Leader {
     pub(crate) fn expects_followers(&self, longest_lag_ms: i64, now: Uptime) -> bool {
         let since = self.floor.as_ref().map_or(self.elected_at, |floor| floor.furthest.1);
         now - since < longest_lag_ms
+    }
+
+    /// The followers that have had less than this time to join the ISR since their first fetch, or have not fetched at all.
+    pub(crate) fn late_followers(&self, longest_lag_ms: i64, now: Uptime) -> impl Iterator<Item = NodeId> {
+        let is_late = move |follower: &&Follower| follower.first_fetch.is_none_or(|first| now - first < longest_lag_ms);
+        self.followers.iter().filter(is_late).map(|follower| follower.id)
     }
 
     pub(crate) fn follower_ids(&self) -> impl ExactSizeIterator<Item = NodeId> {
