@@ -75,6 +75,8 @@ struct Ending {
     epochs: RangeInclusive<i32>,
     /// The timestamps that a producer with a good clock can have given to the records of the first one.
     first_times: RangeInclusive<Timestamp>,
+    /// When the last one began.
+    started: Timestamp,
     /// When the outcome of the last one was decided.
     decided: Timestamp,
 }
@@ -97,6 +99,7 @@ impl Ending {
             marker_epoch: (!has_own_epoch).then_some(transaction.producer.epoch),
             epochs,
             first_times: transaction.started.saturating_sub(LARGEST_SKEW_MS)..=transaction.updated,
+            started: transaction.started,
             decided: transaction.updated,
         }
     }
@@ -106,7 +109,7 @@ impl Ending {
         let is_same = self.commit == next.commit && self.marker_epoch == next.marker_epoch;
         if is_same {
             self.epochs = *self.epochs.start()..=*next.epochs.end();
-            self.decided = next.decided;
+            (self.started, self.decided) = (next.started, next.decided);
         }
         is_same
     }
@@ -180,6 +183,8 @@ impl Endings {
                 let if_clock_is_ahead = first_since(unended.began.saturating_sub(LARGEST_SKEW_MS));
                 match (if_clock_is_ahead, first_since(unended.began)) {
                     (Some(one), Some(other)) if one.commit != other.commit => return Some(Fate::Unclear),
+                    // The first batch of an epoch most likely belongs to its first transaction, whatever its timestamp is.
+                    (None, _) if unended.is_first_of_epoch => return Some(Fate::Unclear),
                     _ => if_clock_is_ahead,
                 }
             }
@@ -187,6 +192,11 @@ impl Endings {
             // back since.
             Some(last_marker) => {
                 let latest_first = endings.iter().rev().filter(is_possible);
+                // The marker is either that of the latest transaction, or that of the one before it.
+                let is_simultaneous = |latest: &Ending| [latest.started, latest.decided] == [last_marker; 2];
+                if latest_first.clone().next().is_some_and(is_simultaneous) {
+                    return Some(Fate::Unclear);
+                }
                 let later: Vec<_> = latest_first.take_while(|ending| ending.decided > last_marker).collect();
                 let is_kept = |ending: &&&Ending| ending.decided >= unended.markers_kept_since;
                 match later.iter().rfind(is_kept) {
@@ -449,7 +459,7 @@ mod tests {
                     .map(|began| ask(&mut driver, without_marker(producer, began))),
             );
         }
-        assert_eq!(found[..3], [committed, committed, Fate::Unknown]);
+        assert_eq!(found[..3], [committed, committed, Fate::Unclear]);
         assert_eq!(found[3..], [committed, Fate::Pending, Fate::Pending]);
     }
 
@@ -496,6 +506,32 @@ mod tests {
             };
             assert_eq!(ask(&mut driver, unended), Fate::Pending, "{began}");
         }
+    }
+
+    #[test]
+    fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.reload();
+        let now = driver.world.now;
+        assert_eq!(
+            fate(&mut driver, producer, 0, Some(now)),
+            Fate::Unclear,
+            "all in one millisecond"
+        );
+        assert_eq!(
+            fate(&mut driver, producer, 0, Some(now + 1)),
+            Fate::Unknown,
+            "a later marker"
+        );
+        assert_eq!(
+            ask(&mut driver, without_marker(producer, now + 600_000)),
+            Fate::Unclear,
+            "the producer's clock is ahead"
+        );
     }
 
     fn without_marker(producer: Producer, began: Timestamp) -> Unended {
@@ -652,7 +688,7 @@ mod tests {
         let now = driver.world.now;
         for (last_marker, expected) in [
             (Some(now - 1), committed),
-            (Some(now), Fate::Unknown),
+            (Some(now + 1), Fate::Unknown),
             (None, Fate::Unclear),
         ] {
             let found = fate(&mut driver, producer, 0, last_marker);
