@@ -4,7 +4,6 @@ use crate::log::epochs::Epochs;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::replica::{Log, Writer, segment_of};
-use crate::log::settings::LogSettings;
 use crate::storage::replace::{read_small, remove_if_there};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
@@ -38,8 +37,8 @@ const RECENT_MS: i64 = 600_000;
 ///
 /// In a compacted log, a snapshot of an earlier segment may have a transaction as open whose marker was removed since.
 /// Without a snapshot the whole log is read, in which each remaining record of a transaction still has its marker.
-pub fn oldest_snapshot(segments: &[Arc<Segment>], untouched: Offset, settings: &LogSettings) -> Offset {
-    if !settings.batches.compacted {
+pub fn oldest_snapshot(segments: &[Arc<Segment>], untouched: Offset, was_compacted: bool) -> Offset {
+    if !was_compacted {
         return 0;
     }
     // `untouched` may be too low, because its checkpoint was lost. So the snapshot of the first segment counts only if
@@ -73,7 +72,11 @@ impl Log {
         let mut load = Load {
             segments: &segments,
             until: end,
-            oldest: oldest_snapshot(&segments, end, &self.settings()),
+            oldest: oldest_snapshot(
+                &segments,
+                end,
+                self.settings().batches.compacted || self.cleaned_to().is_some(),
+            ),
             now,
             warnings: &mut warnings,
             broken: None,

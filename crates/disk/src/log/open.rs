@@ -700,8 +700,9 @@ impl Opening<'_> {
         until: Offset,
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<(Producers, Offset)> {
+        let was_compacted = self.settings.batches.compacted || self.listed.is_some();
         // Compaction never goes beyond the recovery point.
-        let oldest = oldest_snapshot(segments, until.max(self.how.recovery_point), self.settings);
+        let oldest = oldest_snapshot(segments, until.max(self.how.recovery_point), was_compacted);
         self.load_since(oldest, segments, until, snapshots)
     }
 

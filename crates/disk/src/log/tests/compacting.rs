@@ -594,13 +594,16 @@ fn with_outdated_snapshots() -> World {
 
 #[test]
 fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
-    let mut world = with_outdated_snapshots();
-    let snapshots = world.names().into_iter().filter(|name| name.ends_with(".snapshot"));
-    snapshots
-        .skip(1)
-        .for_each(|name| std::fs::write(world.path(&name), "").unwrap());
-    world.crash();
-    assert_eq!(world.log.ongoing_transactions(), []);
+    for is_still_compacted in [true, false] {
+        let mut world = with_outdated_snapshots();
+        world.set(|settings| settings.batches.compacted = is_still_compacted);
+        let snapshots = world.names().into_iter().filter(|name| name.ends_with(".snapshot"));
+        snapshots
+            .skip(1)
+            .for_each(|name| std::fs::write(world.path(&name), "").unwrap());
+        world.crash();
+        assert_eq!(world.log.ongoing_transactions(), []);
+    }
 }
 
 #[test]
