@@ -91,6 +91,20 @@ fn deleting_acls_by_resource_name_does_not_scan_all_acls() {
 }
 
 #[test]
+fn delete_acls_requests_whose_matches_have_too_many_bytes_are_refused() {
+    let folder = TestFolder::make();
+    let broker = users::broker(folder.path()).start();
+    let mut admin = users::come(broker.address(), "admin");
+    let mut long = creations(0..1);
+    long.creations[0].resource_name = "x".repeat(30_000).into();
+    let _: CreateAclsResponse = admin.call(3, &long).unwrap();
+    for (filters, expected) in [(1_000, (INVALID_REQUEST, 0)), (1, (0, 1))] {
+        let first = delete(&mut admin, (0..filters).map(|_| None)).filter_results.remove(0);
+        assert_eq!((first.error_code, first.matching_acls.len()), expected);
+    }
+}
+
+#[test]
 fn delete_acls_requests_with_too_many_matches_are_refused() {
     let folder = TestFolder::make();
     let broker = users::broker(folder.path()).start();

@@ -73,6 +73,8 @@ pub enum Next {
 #[derive(Clone, Copy, Debug)]
 pub enum Lane {
     LargeRequests,
+    /// Requests that are so large that they would delay the large ones.
+    HugeRequests,
     /// Requests of the web page.
     Page,
 }

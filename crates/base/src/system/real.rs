@@ -119,10 +119,12 @@ pub fn side_by_side(threads: usize, act: impl Fn() + Sync) {
 /// panicked. The work is cancelled when the caller stops waiting.
 pub async fn aside<T: Send + 'static>(lane: Lane, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
     static LARGE_REQUESTS: OnceLock<Option<Runtime>> = OnceLock::new();
+    static HUGE_REQUESTS: OnceLock<Option<Runtime>> = OnceLock::new();
     static PAGE: OnceLock<Option<Runtime>> = OnceLock::new();
     // There are few threads, because their number also limits the memory that such work uses at the same time.
     let (runtime, name, count) = match lane {
         Lane::LargeRequests => (&LARGE_REQUESTS, "large-requests", 2),
+        Lane::HugeRequests => (&HUGE_REQUESTS, "huge-requests", 2),
         Lane::Page => (&PAGE, "page", 1),
     };
     let start = || {

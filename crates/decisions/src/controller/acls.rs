@@ -16,6 +16,8 @@ use std::collections::{BTreeSet, HashSet};
 /// Maximum number of ACLs in a DeleteAcls response. The response lists the matches of each filter, and several filters
 /// can match the same ACLs.
 const MOST_SHOWN: usize = 10 * MAX_RECORDS_PER_COMMAND;
+/// An ACL counts once more towards that limit for each time that its names have this many bytes.
+const LONG_NAMES: usize = 256;
 
 impl Controller {
     /// Creating an ACL that already exists succeeds without a record.
@@ -73,12 +75,13 @@ impl Controller {
         let mut removed: BTreeSet<Uuid> = BTreeSet::new();
         let (mut filter_results, mut left) = (Vec::with_capacity(filters.len()), MOST_SHOWN);
         for filter in filters {
-            let matching = filter.among(self.image().acls()).take(left).map(|(id, acl)| {
+            let matching = filter.among(self.image().acls()).map_while(|(id, acl)| {
+                let bytes = acl.resource_name.len() + acl.principal.len() + acl.host.len();
+                left = left.saturating_sub(1 + bytes / LONG_NAMES);
                 removed.insert(*id);
-                shown(acl)
+                (left > 0).then(|| shown(acl))
             });
             let matching_acls: Vec<_> = matching.collect();
-            left -= matching_acls.len();
             filter_results.push(DeleteAclsFilterResult {
                 error_message: None,
                 matching_acls,

@@ -19,6 +19,8 @@ use std::collections::HashSet;
 
 /// Start offset of the transaction for a producer that has no open transaction.
 const NO_OFFSET: Offset = -1;
+/// Only this many partitions of a response get an error message, which may be a hundred times as long as their number.
+const MOST_MESSAGES: usize = 10_000;
 
 pub async fn handle(
     cx: &Context,
@@ -29,13 +31,18 @@ pub async fn handle(
     let image = metadata.image();
     // A partition that is named several times is described once, because the description may be far longer than the
     // name.
-    let mut seen = HashSet::new();
+    let (mut seen, mut count) = (HashSet::new(), 0);
     let topics = request.topics.into_iter().map(|mut topic| {
         let name = &topic.name;
         topic
             .partition_indexes
             .retain(|index| seen.insert((name.clone(), *index)));
-        let describe = |index: &i32| describe(cx, partitions, &image, &topic.name, *index);
+        let describe = |index: &i32| {
+            let mut described = describe(cx, partitions, &image, &topic.name, *index);
+            count += 1;
+            described.error_message.take_if(|_| count > MOST_MESSAGES);
+            described
+        };
         let partitions = topic.partition_indexes.iter().map(describe).collect();
         TopicResponse {
             name: topic.name,

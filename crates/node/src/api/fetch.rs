@@ -369,6 +369,8 @@ async fn read_or_wait(source: &Source<'_>, fetch: &Fetch, limits: &mut Limits) -
     if limits.max_wait.is_zero() || fetch.partitions().is_empty() || first.enough(limits) {
         return first;
     }
+    // Results take far more memory than the request, so none is kept during the wait.
+    drop(first);
     let mut was_woken = false;
     loop {
         let began = was_woken.then(Instant::now);
@@ -378,6 +380,7 @@ async fn read_or_wait(source: &Source<'_>, fetch: &Fetch, limits: &mut Limits) -
         if again.enough(limits) {
             return again;
         }
+        drop(again);
         if let Some(began) = began {
             rest(began.elapsed(), deadline).await;
         }

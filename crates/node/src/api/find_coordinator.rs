@@ -10,9 +10,12 @@ use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{self, ShareKey};
 use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
 use ottla_schema::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
+use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// Kafka's codes for the type of a key.
 const GROUP: i8 = 0;
@@ -27,6 +30,8 @@ const FIRST_VERSION_WITH_SHARE: i16 = 6;
 struct Key<'a> {
     kind: i8,
     name: &'a str,
+    /// The metadata with the internal topic. All keys of a request share it, so that the controller is asked only once.
+    image: &'a OnceCell<Arc<Image>>,
 }
 
 /// The broker of a coordinator, with its address for this client.
@@ -43,7 +48,7 @@ pub async fn handle(
     coordinators: &Coordination,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    let kind = request.key_type;
+    let (kind, image) = (request.key_type, &OnceCell::new());
     if cx.prefix.version < FIRST_VERSION_WITH_LIST {
         return match find(
             cx,
@@ -53,6 +58,7 @@ pub async fn handle(
             Key {
                 kind,
                 name: &request.key,
+                image,
             },
         )
         .await
@@ -75,7 +81,18 @@ pub async fn handle(
     }
     let mut results = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(cx, metadata, controller, coordinators, Key { kind, name: &key }).await;
+        let found = find(
+            cx,
+            metadata,
+            controller,
+            coordinators,
+            Key {
+                kind,
+                name: &key,
+                image,
+            },
+        )
+        .await;
         results.push(match found {
             Ok(CoordinatorAddress { node_id, host, port }) => Coordinator {
                 key,
@@ -115,7 +132,7 @@ async fn find(
     metadata: &Metadata,
     controller: &ControllerAccess,
     coordinators: &Coordination,
-    Key { kind, name }: Key<'_>,
+    Key { kind, name, image }: Key<'_>,
 ) -> Result<CoordinatorAddress, ErrorCode> {
     let (groups, transactions) = (&coordinators.groups, &coordinators.transactions);
     let describes = |resource| cx.allows(Operation::Describe, resource);
@@ -135,15 +152,15 @@ async fn find(
             .ok_or(ErrorCode::InvalidRequest)?,
         _ => return Err(ErrorCode::InvalidRequest),
     };
-    let image = image_with(metadata, controller, topic).await;
+    let image = image.get_or_init(|| image_with(metadata, controller, topic)).await;
     let partition = match kind {
-        TRANSACTION => transactions.partition_of(&image, name),
-        SHARE => ShareKey::parse(name).and_then(|key| coordinators.shares.partition_of(&image, &key)),
-        _ => groups.partition_of(&image, name),
+        TRANSACTION => transactions.partition_of(image, name),
+        SHARE => ShareKey::parse(name).and_then(|key| coordinators.shares.partition_of(image, &key)),
+        _ => groups.partition_of(image, name),
     };
     let partition = partition.and_then(|index| image.topic(topic)?.partition(index).cloned());
     let leader = partition.and_then(|partition| {
-        let (broker, endpoint) = metadata.endpoint_of(&cx.peer, &image, partition.leader)?;
+        let (broker, endpoint) = metadata.endpoint_of(&cx.peer, image, partition.leader)?;
         Some(CoordinatorAddress {
             node_id: broker.id,
             host: endpoint.host.clone(),

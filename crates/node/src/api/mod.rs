@@ -402,6 +402,9 @@ pub(crate) fn is_produce(frame: &[u8]) -> bool {
 /// thousand partitions.
 const QUICKLY_DECODED: usize = 256 << 10;
 
+/// Ordinary clients hardly send larger requests, apart from records. Each can occupy a thread for seconds.
+const HUGE_FRAME: usize = 512 << 10;
+
 /// Handles one request frame. As in Kafka, an unsupported key or version closes the connection. Only ApiVersions
 /// responds with its supported versions instead.
 pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
@@ -424,7 +427,12 @@ pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) ->
     }
     // Other large requests are handled on threads of their own, so that they do not delay small ones.
     let (services, peer) = (services.clone(), peer.clone());
-    let answered = aside(Lane::LargeRequests, async move {
+    let lane = if frame.len() > HUGE_FRAME {
+        Lane::HugeRequests
+    } else {
+        Lane::LargeRequests
+    };
+    let answered = aside(lane, async move {
         let _memory = memory::share(&peer, &frame).await;
         answer_here(&services, &peer, frame).await
     });
