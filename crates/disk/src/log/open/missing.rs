@@ -1,0 +1,180 @@
+//! Finds out whether records are missing while a log is opened, and stores that before any file is repaired.
+
+use crate::log::doubt::{note_doubt, store_missing_until};
+use crate::log::epochs::Epochs;
+use crate::log::inventory::Inventory;
+use crate::log::open::{Opening, index_fits};
+use crate::log::replica::segment_of;
+use crate::log::segment_list::SegmentList;
+use crate::storage::replace::read_number;
+use crate::storage::segment::Segment;
+use crate::storage::{folder, limits};
+use ottla_base::types::Offset;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+impl Opening<'_> {
+    /// Whether the log has fewer bytes than when the last process ended.
+    pub(super) fn has_shrunk(&self, bytes: u64) -> bool {
+        self.how.extent_at_stop.is_some_and(|had| bytes < had.bytes)
+    }
+
+    /// Whether this end offset is higher than the one with which the last process ended.
+    pub(super) fn has_grown_to(&self, end: Offset) -> bool {
+        self.how.extent_at_stop.is_some_and(|had| end > had.end)
+    }
+
+    /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as
+    /// proof.
+    fn is_whole(&self, bytes: u64) -> bool {
+        self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
+    }
+
+    /// Marks the log as doubtful, because records may be missing or damaged at these offsets.
+    pub(super) fn doubt(&mut self, lost: Range<Offset>) -> io::Result<()> {
+        self.may_have_holes |= self.how.replicated;
+        let former_end = self.how.extent_at_stop.map_or(self.flushed_to, |had| had.end);
+        let until = lost.end.min(former_end);
+        if self.how.replicated && until > lost.start.max(self.how.log_start).max(self.missing_until) {
+            self.missing_until = until;
+            store_missing_until(self.folder, until)?;
+        }
+        self.store_doubt(lost.start)
+    }
+
+    /// Stores the doubtful offset. That happens before any file is repaired, so that a crash during the repair does not hide
+    /// the loss.
+    pub(super) fn store_doubt(&mut self, from: Offset) -> io::Result<()> {
+        // Records that were deleted on purpose are not missing.
+        let from = from.max(self.how.log_start);
+        if !self.how.replicated || self.doubtful.is_some_and(|known| known <= from) {
+            return Ok(());
+        }
+        self.doubtful = Some(from);
+        note_doubt(self.folder, from)
+    }
+
+    /// Reads the doubtful offset that an earlier start has stored, if the records were not copied again since.
+    pub(super) fn recall_doubt(&mut self, inventory: &Inventory) -> io::Result<()> {
+        if inventory.has_missing_until {
+            self.missing_until = read_number(&self.folder.named(folder::MISSING_UNTIL), Offset::MAX)?.unwrap_or(0);
+        }
+        let stored = read_number(&self.folder.named(folder::DOUBTFUL), 0)?;
+        self.doubtful = stored.map(|from| from.max(self.how.log_start));
+        self.may_have_holes = stored.is_some() && self.how.replicated;
+        Ok(())
+    }
+
+    /// Marks the log as doubtful if it has grown since a clean shutdown. Old files that were restored over it may hide
+    /// that others have become shorter.
+    pub(super) fn look_for_added_bytes(&mut self, inventory: &Inventory) -> io::Result<()> {
+        let closed = self
+            .how
+            .extent_at_stop
+            .filter(|_| self.how.clean && self.how.replicated);
+        if closed.is_some_and(|closed| inventory.bytes() > closed.bytes) {
+            self.warn("its files are larger than at the last shutdown".into());
+            self.doubt(self.how.log_start..Offset::MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Marks the log as doubtful if whole segments have disappeared.
+    pub(super) fn look_for_missing_segments(&mut self, inventory: &Inventory, epochs: &Epochs) -> io::Result<()> {
+        if !self.how.replicated {
+            return Ok(());
+        }
+        let first = inventory.segments.keys().next().copied();
+        // Deleting the first segments always moves the start of the first epoch beforehand, so a later first segment
+        // means a loss.
+        let begins = epochs.entries().first().map_or(0, |first| first.start);
+        // A log without records has no epochs.
+        let begins = begins.max(self.how.log_start).max(self.stored_start);
+        let missing = if self.is_whole(inventory.bytes()) {
+            // Compaction may have emptied the first segment. Without it, the log would begin later although no byte is missing.
+            let is_checked = self.settings.batches.compacted && self.how.extent_at_stop.is_some();
+            (is_checked && first.is_some_and(|first| first > begins)).then_some(self.how.log_start)
+        } else if first.is_none_or(|first| first > begins) {
+            Some(self.how.log_start)
+        } else {
+            let first_needed = inventory.segments.range(..=self.how.log_start).next_back();
+            inventory.first_missing(first_needed.map(|(base, _)| *base).or(first).unwrap_or(0))
+        };
+        if let Some(missing) = missing {
+            self.warn(format!("segments are missing from offset {missing} on"));
+            self.doubt(inventory.gap_at(missing))?;
+        }
+        Ok(())
+    }
+
+    /// Marks a compacted log as doubtful if it lacks a segment of its list.
+    pub(super) fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
+        // After a clean shutdown of Kafka, the list may be outdated.
+        let is_from_kafka = self.how.clean && self.how.extent_at_stop.is_none();
+        if !self.how.replicated || is_from_kafka || self.listed.is_none() || !self.settings.batches.compacted {
+            return Ok(());
+        }
+        let flushed = self.how.log_start..self.how.recovery_point;
+        let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
+        if let Some(missing) = self.listed.iter().flat_map(SegmentList::keys).copied().find(is_missing) {
+            self.warn(format!("segment {missing} is missing"));
+            self.doubt(inventory.gap_at(missing))?;
+        }
+        Ok(())
+    }
+
+    /// Index of the first closed segment that ends earlier than it should.
+    pub(super) fn first_shortened(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
+        // A power failure may bring back segments of deleted records, in any state.
+        let deleted = segment_of(segments, self.how.log_start);
+        for (index, pair) in segments.windows(2).enumerate().skip(deleted) {
+            match self.is_shortened(&pair[0], &pair[1]) {
+                Ok(true) => return Ok(Some(index)),
+                // A scan would fail, too, and take the whole log dir offline. The leader steps aside once a reader gets there.
+                Err(error) if limits::is_bad_sector(&error) => {}
+                Err(error) => return Err(error),
+                Ok(false) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_shortened(&mut self, closed: &Arc<Segment>, next: &Segment) -> io::Result<bool> {
+        // `clean_end` would rebuild such an index, which may be the only sign of the loss.
+        if closed.size() > 0 && !index_fits(closed)? {
+            return Ok(true);
+        }
+        match self.clean_end(std::slice::from_ref(closed))? {
+            Some((end, _)) => Ok(end < self.known_end(closed, next, false)?),
+            None => Ok(true),
+        }
+    }
+
+    /// The end offset that a closed segment must at least have if nothing of it is lost.
+    pub(super) fn known_end(&self, closed: &Segment, next: &Segment, has_shrunk: bool) -> io::Result<Offset> {
+        // Compaction leaves gaps between segments, which stay if it is switched off. But if bytes are missing, any gap may be
+        // where they were.
+        let listed = |segment: &Segment| self.listed.as_ref()?.get(&segment.base_offset).copied();
+        let was_compacted = self.settings.batches.compacted || self.are_listed_neighbours(closed, next);
+        match self.how.extent_at_stop {
+            _ if has_shrunk => Ok(next.base_offset),
+            Some(_) => Ok(closed.base_offset),
+            None if !was_compacted => Ok(next.base_offset),
+            // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
+            // even if that causes a needless copy.
+            None if next.base_offset > self.how.recovery_point => Ok(next.base_offset),
+            None if closed.size() == 0 && listed(closed) != Some(true) => Ok(next.base_offset),
+            // Without the list, nothing proves that there was no segment in the gap.
+            None if self.listed.is_none() && self.how.is_own && !self.how.clean => Ok(next.base_offset),
+            None => closed.indexed_end(),
+        }
+    }
+
+    /// Whether the list of segments has these two, and none between them.
+    fn are_listed_neighbours(&self, closed: &Segment, next: &Segment) -> bool {
+        let (first, last) = (closed.base_offset, next.base_offset);
+        let between = self.listed.iter().flat_map(|listed| listed.range(first..=last));
+        between.map(|(base, _)| *base).eq([first, last])
+    }
+}
