@@ -14,8 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Log {
-    /// A follower lets records expire only once its leader has deleted them. With a wrong clock it would otherwise delete them
-    /// all and stay in the ISR, and after its election the other replicas would do the same.
+    /// A follower lets records expire only if its leader has deleted them, or if the latest record confirms their age. With a wrong
+    /// clock it would otherwise delete them all and stay in the ISR,
+    /// and after its election the other replicas would do the same.
     pub fn set_follower(&self, is_follower: bool) {
         self.is_follower.store(is_follower, Ordering::Relaxed);
     }
@@ -126,14 +127,27 @@ impl Log {
             let below_start = next.is_some_and(|next| next <= start);
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
-            let may_expire = settings.delete && (end <= start || !self.is_follower.load(Ordering::Relaxed));
-            if !(below_start || too_much || (may_expire && is_too_old(segment, settings, now)?)) {
+            let has_expired = || -> io::Result<bool> {
+                Ok(is_too_old(segment, settings, now)?
+                    && (end <= start || self.is_age_confirmed(segment, segments, settings)?))
+            };
+            if !(below_start || too_much || (settings.delete && has_expired()?)) {
                 break;
             }
             surplus -= size;
             count += 1;
         }
         Ok(count)
+    }
+
+    /// See `set_follower`.
+    fn is_age_confirmed(&self, segment: &Segment, all: &[Arc<Segment>], settings: &LogSettings) -> io::Result<bool> {
+        match all.iter().rfind(|latest| latest.size() > 0) {
+            Some(latest) if self.is_follower.load(Ordering::Relaxed) => {
+                is_too_old(segment, settings, latest_time(latest)?)
+            }
+            _ => Ok(true),
+        }
     }
 
     /// Schedules renamed files for removal after `file.delete.delay.ms`, which gives running reads time to finish.

@@ -169,14 +169,17 @@ fn a_stored_log_start_offset_that_the_leader_epochs_contradict_deletes_nothing()
 }
 
 #[test]
-fn a_follower_lets_records_expire_only_below_the_log_start_of_its_leader() {
+fn a_follower_lets_records_expire_only_if_a_later_record_or_its_leader_confirms_their_age() {
     let mut world = World::small_segments();
     world.fill(20);
     world.set(|settings| settings.retention_ms = 5_000);
     world.now += 10_000;
     world.log.set_follower(true);
     assert_eq!(world.log.apply_retention(world.now).unwrap(), 0);
-    world.log.advance_log_start(20).unwrap();
+    world.fill(1);
+    assert!(world.log.apply_retention(world.now).unwrap() > 0);
+    world.now += 10_000;
+    world.log.advance_log_start(21).unwrap();
     world.log.apply_retention(world.now).unwrap();
     assert_eq!(world.log.size(), 0);
 }
