@@ -14,6 +14,7 @@ use crate::transactions::{Transactional, Written};
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, net};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -88,6 +89,9 @@ async fn start_slowly(stage: &Stage, damaged: HostId) {
         stage
             .history
             .fault(format_args!("{broker} starts, and {pause_ms} ms pass"));
+        if broker == damaged && chance::once_in(3) {
+            die_while_starting(stage, broker).await;
+        }
         stage.cluster.start(broker);
         sleep(Duration::from_millis(pause_ms)).await;
         if stage.cluster.is_running(damaged) && chance::once_in(5) {
@@ -96,6 +100,19 @@ async fn start_slowly(stage: &Stage, damaged: HostId) {
         }
     }
     net::mend_all();
+}
+
+/// A start must store what it has found before it removes the signs of it.
+async fn die_while_starting(stage: &Stage, broker: HostId) {
+    let changes = 1 + chance::below(150);
+    stage
+        .history
+        .fault(format_args!("{broker} first dies at change {changes} of a file"));
+    stage.cluster.start(broker);
+    let life = stage.cluster.life(broker).expect("the process that was just started");
+    life.fatal_change.store(changes, Ordering::Relaxed);
+    sleep(Duration::from_secs(1)).await;
+    stage.cluster.kill(broker).await;
 }
 
 /// Producers and a group, and what they have written so far.

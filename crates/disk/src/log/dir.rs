@@ -5,7 +5,7 @@ use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::meta_properties::MetaProperties;
-use crate::storage::replace::remove_if_there;
+use crate::storage::replace::{remove_if_there, replace};
 use crate::storage::spreading::spread_folders;
 use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::locks::Mutex;
@@ -17,6 +17,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fmt, io};
+use tracing::warn;
+
+/// An empty file that exists while `Dir::is_backup` holds.
+const BACKUP: &str = ".ottla_backup";
 
 /// Why a log dir cannot be used.
 #[derive(Debug)]
@@ -57,6 +61,7 @@ pub struct Dir {
     /// Set if the disk has refused a new log. Housekeeping then takes the dir offline.
     pub(crate) failure: OnceLock<String>,
     pub(crate) last_stop: LastStop,
+    is_backup: AtomicBool,
     pub(crate) extents: Extents,
     /// Content of each checkpoint file, as it was last read or written.
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
@@ -91,7 +96,8 @@ impl Dir {
             // Without the extents, missing records would go unnoticed.
             last_stop.intact.clear();
         }
-        Ok(Some(Dir {
+        let dir = Dir {
+            is_backup: AtomicBool::new(path.join(BACKUP).exists()),
             why_unusable: None,
             path: path.to_path_buf(),
             meta,
@@ -102,7 +108,11 @@ impl Dir {
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             failure: OnceLock::new(),
-        }))
+        };
+        if dir.last_stop.is_copy {
+            dir.note_backup();
+        }
+        Ok(Some(dir))
     }
 
     /// A log dir that could not be opened.
@@ -114,6 +124,7 @@ impl Dir {
             lock: Mutex::new(None),
             offline: AtomicBool::new(true),
             last_stop: LastStop::default(),
+            is_backup: AtomicBool::new(false),
             extents: Extents::none(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
@@ -141,6 +152,30 @@ impl Dir {
 
     pub fn last_stop(&self) -> &LastStop {
         &self.last_stop
+    }
+
+    /// Whether the files seem to come from a backup, and the logs were not marked for that yet.
+    pub fn is_backup(&self) -> bool {
+        self.is_backup.load(Ordering::Relaxed)
+    }
+
+    /// Sets `is_backup`, also for the next start: this one removes the signs of the restore long before it has opened all logs.
+    pub fn note_backup(&self) {
+        self.is_backup.store(true, Ordering::Relaxed);
+        if let Err(error) = replace(&self.path.join(BACKUP), &[], true) {
+            warn!(
+                "The next start will not know that {} is a backup: {error}",
+                self.path.display()
+            );
+        }
+    }
+
+    /// Call this once the logs are marked.
+    pub fn forget_backup(&self) {
+        if self.is_backup.swap(false, Ordering::Relaxed) {
+            // If the file stays, the logs are only compared once more.
+            let _ = remove_if_there(&self.path.join(BACKUP));
+        }
     }
 
     /// Whether it has no logs, and nothing shows that a broker has used it before.

@@ -24,7 +24,7 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// Its first line identifies the mount and the lock file. The second one tells a copy from the original on any mount. Each
 /// further line is an incarnation id.
 const RUNNING: &str = ".ottla_running";
-const CREATED: &str = "created";
+const FINGERPRINT: &str = "files ";
 pub(super) const LOCK: &str = ".lock";
 
 /// How many earlier incarnation ids are kept. The controller knows only one of them: a start that crashes before it
@@ -55,21 +55,17 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     let known_here = running.is_some();
     let running = running.unwrap_or_default();
     let (origin, incarnations) = running.split_once('\n').unwrap_or_default();
-    let own = origin_of(folder);
-    let is_same_mount = own.as_deref() == Some(origin) && !has_copied_extents(folder);
+    let is_same_mount = origin_of(folder).is_some_and(|own| own == origin) && !has_copied_extents(folder);
     // A clean shutdown has flushed everything, so nothing is lost then either. The ids are still needed: if the broker
     // is killed before it registers again, the controller still knows one of them.
     let is_intact = is_same_mount || clean.is_some();
-    let created = incarnations.lines().next().filter(|line| line.starts_with(CREATED));
-    let has_other_lock = created.is_some_and(|created| created != creation_of(folder));
-    let has_other_extents = !is_same_mount && own.is_some_and(|own| without_extents(&own) == without_extents(origin));
     let incarnations = incarnations.lines().filter_map(Uuid::parse);
     Ok(LastStop {
         clean: clean.is_some(),
         broker_epoch: clean.as_deref().and_then(epoch),
         intact: incarnations.filter(|_| is_intact).collect(),
         is_same_mount,
-        is_copy: clean.is_none() && (has_other_lock || has_other_extents),
+        is_copy: clean.is_none() && was_restored(folder, &running),
         known_here,
     })
 }
@@ -81,24 +77,47 @@ fn origin_of(folder: &Path) -> Option<String> {
     let lock = std::fs::metadata(folder.join(LOCK)).ok();
     // The widths are fixed, because the length of the file must be the same in every run of a simulation.
     let lock = lock.map(|lock| format!("{:020}.{}.{:09}", lock.ino(), lock.ctime(), lock.ctime_nsec()));
-    let extents = std::fs::metadata(folder.join(extents::NAME)).map_or(0, |file| file.ino());
+    let extents = extents_inode(folder);
     Some(format!("{mount} {} {extents:020}", lock.unwrap_or_default()))
 }
 
-/// Identifies the lock file by what neither a reboot nor `chown` changes. The inode alone is not enough, because a restored file
-/// often gets the one that was just freed.
-fn creation_of(folder: &Path) -> String {
-    let lock = std::fs::metadata(folder.join(LOCK)).ok();
-    let time = lock
-        .as_ref()
-        .and_then(|lock| lock.created().ok()?.duration_since(UNIX_EPOCH).ok());
-    let inode = lock.map_or(0, |lock| lock.ino());
-    format!("{CREATED} {inode:020}.{:020}", time.unwrap_or_default().as_nanos())
+/// Signs of a restore, as two words. The first changes if `meta.properties` is replaced; its inode alone is not enough, because a
+/// restored file often gets the one that was just freed. The second also changes if that file is overwritten, or the extents file
+/// is replaced.
+fn fingerprint(folder: &Path) -> [String; 2] {
+    let Ok(meta) = std::fs::metadata(folder.join("meta.properties")) else {
+        return Default::default();
+    };
+    let created = meta
+        .created()
+        .ok()
+        .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    [
+        format!("{:020}.{:020}", meta.ino(), created.unwrap_or_default().as_nanos()),
+        format!(
+            "{}.{:09}.{:020}",
+            meta.ctime(),
+            meta.ctime_nsec(),
+            extents_inode(folder)
+        ),
+    ]
 }
 
-/// The part of an origin that identifies the mount and the lock file.
-fn without_extents(origin: &str) -> Option<&str> {
-    Some(origin.rsplit_once(' ')?.0)
+/// Whether the files were restored since `.ottla_running` got this content. On a new mount only replaced files count, because
+/// Kubernetes changes the owner of all files when it mounts a volume.
+fn was_restored(folder: &Path, running: &str) -> bool {
+    let stored = running
+        .lines()
+        .nth(1)
+        .and_then(|line| line.strip_prefix(FINGERPRINT)?.split_once(' '));
+    let Some((created, changed)) = stored else { return false };
+    let now = fingerprint(folder);
+    let is_still_mounted = system::mount_id(folder).is_some_and(|mount| running.starts_with(&format!("{mount} ")));
+    created != now[0] || (is_still_mounted && (changed != now[1] || has_copied_extents(folder)))
+}
+
+fn extents_inode(folder: &Path) -> u64 {
+    std::fs::metadata(folder.join(extents::NAME)).map_or(0, |file| file.ino())
 }
 
 /// Whether the extents file was overwritten by a tool that preserves times. The broker's own writes set both times alike.
@@ -121,13 +140,13 @@ pub fn write_clean(folder: &Path, broker_epoch: i64) -> io::Result<()> {
 
 /// Stores the incarnation id. The file is not flushed, because it is ignored anyway once the disk is mounted again.
 pub fn write_running(folder: &Path, intact: &[Uuid], incarnation: Uuid) -> io::Result<()> {
-    let created = creation_of(folder);
+    let files = format!("{FINGERPRINT}{}", fingerprint(folder).join(" "));
     let Some(origin) = origin_of(folder) else {
-        return replace(&folder.join(RUNNING), format!("\n{created}\n").as_bytes(), false);
+        return replace(&folder.join(RUNNING), format!("\n{files}\n").as_bytes(), false);
     };
     let before = &intact[intact.len().saturating_sub(REMEMBERED)..];
     let incarnations = before.iter().chain([&incarnation]).map(|id| format!("{id}\n"));
-    let text = format!("{origin}\n{created}\n{}", incarnations.collect::<String>());
+    let text = format!("{origin}\n{files}\n{}", incarnations.collect::<String>());
     replace(&folder.join(RUNNING), text.as_bytes(), false)
 }
 
@@ -190,11 +209,12 @@ mod tests {
         let (folder, copy) = (TestFolder::make(), TestFolder::make());
         let (folder, copy) = (folder.path(), copy.path());
         let copy_files = |from: &Path, to: &Path| {
-            for name in [LOCK, RUNNING] {
+            for name in [LOCK, RUNNING, "meta.properties"] {
                 std::fs::copy(from.join(name), to.join(name)).unwrap();
             }
         };
         std::fs::write(folder.join(LOCK), "").unwrap();
+        std::fs::write(folder.join("meta.properties"), "").unwrap();
         let id = Uuid([1; 16]);
         write_running(folder, &[], id).unwrap();
         let known = Vec::from_iter(system::mount_id(folder).map(|_| id));
@@ -209,6 +229,17 @@ mod tests {
             "restored over the files that were there"
         );
         assert!(read(folder).unwrap().known_here);
+    }
+
+    #[test]
+    fn a_deleted_lock_file_does_not_make_a_folder_a_copy() {
+        let folder = TestFolder::make();
+        for name in [LOCK, "meta.properties"] {
+            std::fs::write(folder.join(name), "").unwrap();
+        }
+        write_running(folder.path(), &[], Uuid::ONE).unwrap();
+        std::fs::remove_file(folder.join(LOCK)).unwrap();
+        assert!(!read(folder.path()).unwrap().is_copy);
     }
 
     #[test]

@@ -295,6 +295,11 @@ impl LogDirs {
             closed_lists: at_clean_stop(dir, checkpoint::CLOSED_LISTS)?,
             topic_ids: dir.checkpoint(checkpoint::TOPIC_IDS, &mut Vec::new())?,
         });
+        let stop_of_sizes = checkpoints.closed_sizes.get(&stop_key());
+        if stop_of_sizes.is_some() && checkpoints.topic_ids.get(&stop_key()) != stop_of_sizes {
+            // The files of a running broker were copied over those of a clean shutdown.
+            dir.note_backup();
+        }
         dir.forget_clean_stop()?;
         let mut found = Vec::new();
         let mut strange = Vec::new();

@@ -137,6 +137,7 @@ impl Hosting {
             image,
             settings: SettingsOf::new(image, config),
         };
+        self.look_for_old_stops(image);
         let mut report = self.dirs.load(&known, config.recovery_threads(), now);
         let adopted = self.adopt_orphans(image);
         self.await_offline_dirs(image);
@@ -162,7 +163,7 @@ impl Hosting {
         self.remember_losses(&report.doubtful);
         let not_created = self.create_missing(&known, &report.doubtful, now);
         report.doubtful.extend(not_created);
-        self.look_for_backup(image);
+        self.mark_backups(image);
         for warning in &report.warnings {
             warn!("{warning}");
         }
@@ -234,32 +235,44 @@ impl Hosting {
         *last == [self.node_id]
     }
 
-    /// Finds log dirs that were restored from a backup, so that their logs are compared with the others before they lead alone.
-    fn look_for_backup(&self, image: &Image) {
-        let last_epoch = image.broker(self.node_id).map(|before| before.epoch);
+    /// A log dir whose clean stop is older than the last registration was restored from a backup.
+    fn look_for_old_stops(&self, image: &Image) {
+        let Some(last) = image.broker(self.node_id) else { return };
+        for dir in self.dirs.dirs() {
+            let stop = dir.last_stop();
+            // The last process may also have ended before it had opened the logs.
+            let is_of_last = stop.intact.contains(&last.incarnation);
+            if stop.broker_epoch.is_some_and(|epoch| (0..last.epoch).contains(&epoch)) && !is_of_last {
+                dir.note_backup();
+            }
+        }
+    }
+
+    /// Marks the logs that come from a backup, so that they are compared with the others before they lead alone.
+    fn mark_backups(&self, image: &Image) {
+        // With eligible leader replicas, the controller takes the start of an unregistered broker for one after a crash.
+        let may_be_old = image.broker(self.node_id).is_none() && !image.elr_enabled();
         for hosted in self.dirs.all() {
-            let (log, stop) = (&hosted.log, hosted.dir.last_stop());
-            // If the broker was unregistered, any clean stop may be an old one.
-            let may_be_old = stop
-                .broker_epoch
-                .is_some_and(|epoch| epoch < last_epoch.unwrap_or(i64::MAX));
-            // With eligible leader replicas, the controller takes such a start for one after a crash.
-            if may_be_old && !image.elr_enabled() {
+            let log = &hosted.log;
+            if may_be_old && hosted.dir.last_stop().clean {
                 log.note_unproven_end();
             }
-            // A broker that stops before it has registered stores the epoch -1.
-            let is_old = may_be_old && last_epoch.is_some() && stop.broker_epoch >= Some(0);
             let known = image.partition(log.topic_id(), log.partition());
-            if (stop.is_copy || is_old)
+            if hosted.dir.is_backup()
                 && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
                 && let Err(error) = log.note_missing_until(Offset::MAX)
             {
-                error!(
+                warn!(
                     "The next start will not know that {} is a backup: {error}",
                     log.path().display()
                 );
             }
         }
+        self.dirs
+            .dirs()
+            .iter()
+            .filter(|dir| dir.is_online())
+            .for_each(|dir| dir.forget_backup());
     }
 
     /// The log dir for a new log of this partition.
