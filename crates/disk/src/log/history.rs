@@ -137,7 +137,10 @@ impl Load<'_> {
 
     /// The newest readable snapshot between `oldest` and `until`, with its offset. Damaged ones on the way are removed.
     fn latest(&mut self, snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<Option<(Producers, Offset)>> {
-        let oldest = self.oldest;
+        // The records after an earlier snapshot are gone, and may have ended its transactions.
+        let oldest = self
+            .oldest
+            .max(self.segments.first().map_or(0, |first| first.base_offset));
         for (offset, path) in snapshots
             .range(..=self.until)
             .rev()

@@ -25,6 +25,10 @@ impl Log {
     /// Returns their number.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
         self.usable()?;
+        // The log start offset could jump over the missing records, and the replica that has them would delete them, too.
+        if self.missing_until().is_some() {
+            return Ok(0);
+        }
         let settings = self.settings();
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.

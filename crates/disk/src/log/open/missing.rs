@@ -25,12 +25,6 @@ impl Opening<'_> {
         self.how.extent_at_stop.is_some_and(|had| end > had.end)
     }
 
-    /// Whether the log certainly still has all its bytes. If the earlier size is unknown, a clean shutdown is taken as
-    /// proof.
-    fn is_whole(&self, bytes: u64) -> bool {
-        self.how.extent_at_stop.map_or(self.how.clean, |had| bytes >= had.bytes)
-    }
-
     /// Marks the log as doubtful, because records may be missing or damaged at these offsets.
     pub(super) fn doubt(&mut self, lost: Range<Offset>) -> io::Result<()> {
         self.may_have_holes |= self.how.replicated;
@@ -91,15 +85,23 @@ impl Opening<'_> {
         let begins = epochs.entries().first().map_or(0, |first| first.start);
         // A log without records has no epochs.
         let begins = begins.max(self.how.log_start).max(self.stored_start);
-        let missing = if self.is_whole(inventory.bytes()) {
+        let first_needed = inventory.segments.range(..=self.how.log_start).next_back();
+        let orphaned = inventory.first_missing(
+            first_needed
+                .map(|(base, _)| *base)
+                .or(first.filter(|first| *first <= begins))
+                .unwrap_or(0),
+        );
+        let missing = if self.how.clean && self.how.extent_at_stop.is_none() {
+            // Kafka has stopped here, or the sizes were lost, too. Then only indexes without their segment tell.
+            orphaned
+        } else if self.how.extent_at_stop.is_some() && !self.has_shrunk(inventory.bytes()) {
             // Compaction may have emptied the first segment. Without it, the log would begin later although no byte is missing.
-            let is_checked = self.settings.batches.compacted && self.how.extent_at_stop.is_some();
-            (is_checked && first.is_some_and(|first| first > begins)).then_some(self.how.log_start)
+            (self.settings.batches.compacted && first.is_some_and(|first| first > begins)).then_some(self.how.log_start)
         } else if first.is_none_or(|first| first > begins) {
             Some(self.how.log_start)
         } else {
-            let first_needed = inventory.segments.range(..=self.how.log_start).next_back();
-            inventory.first_missing(first_needed.map(|(base, _)| *base).or(first).unwrap_or(0))
+            orphaned
         };
         if let Some(missing) = missing {
             self.warn(format!("segments are missing from offset {missing} on"));
@@ -156,6 +158,7 @@ impl Opening<'_> {
         // Compaction leaves gaps between segments, which stay if it is switched off. But if bytes are missing, any gap may be
         // where they were.
         let listed = |segment: &Segment| self.listed.as_ref()?.get(&segment.base_offset).copied();
+        let last_listed = self.listed.as_ref().and_then(|listed| listed.keys().next_back());
         let was_compacted = self.settings.batches.compacted || self.are_listed_neighbours(closed, next);
         match self.how.extent_at_stop {
             _ if has_shrunk => Ok(next.base_offset),
@@ -167,6 +170,10 @@ impl Opening<'_> {
             None if closed.size() == 0 && listed(closed) != Some(true) => Ok(next.base_offset),
             // Without the list, nothing proves that there was no segment in the gap.
             None if self.listed.is_none() && self.how.is_own && !self.how.clean => Ok(next.base_offset),
+            // The list names all flushed segments. If it ends earlier, it was restored from a copy together with this one.
+            None if next.base_offset < self.how.recovery_point && last_listed == Some(&closed.base_offset) => {
+                Ok(next.base_offset)
+            }
             None => closed.indexed_end(),
         }
     }

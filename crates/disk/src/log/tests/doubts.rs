@@ -578,6 +578,7 @@ fn retention_ends_the_doubt_about_a_hole_only_if_later_records_have_expired() {
     world.reopen(true, stopped.known);
     let hole = world.log.doubtful_from().unwrap();
     world.set(|settings| settings.retention_bytes = last_size);
+    world.log.lead(NOW);
     world.log.apply_retention(NOW).unwrap();
     assert!(world.log.log_start() > hole);
     assert_eq!(world.log.doubtful_from(), Some(hole));
@@ -786,4 +787,77 @@ fn a_compacted_log_remembers_a_power_failure_after_a_clean_restart() {
         stopped.world.reopen(true, stopped.known);
         assert_eq!(stopped.world.log.power_failed_at(), expected);
     }
+}
+
+#[test]
+fn a_missing_segment_is_noticed_after_a_clean_stop_even_if_the_sizes_were_lost() {
+    for number in [0, 1] {
+        let stopped = stopped(true, false);
+        std::fs::remove_file(&stopped.logs()[number]).unwrap();
+        stopped.follow_a_whole_leader(true, &format!("segment {number}"));
+    }
+}
+
+#[test]
+fn a_snapshot_from_before_the_first_segment_does_not_reopen_a_transaction() {
+    let mut world = World::new();
+    world.append(&transactional(5, 0, 0)).unwrap();
+    world.log.roll(NOW).unwrap();
+    world
+        .log
+        .append(&marker(5, 0, true), &How::coordinator(0), NOW)
+        .unwrap();
+    world.fill(2);
+    let log_start = world.log.delete_records(3).unwrap();
+    for name in world.names().iter().filter(|name| name.ends_with(".log")) {
+        std::fs::remove_file(world.path(name)).unwrap();
+    }
+    world.reopen(
+        false,
+        Known {
+            log_start,
+            replicated: true,
+            ..world.known()
+        },
+    );
+    assert_eq!(world.log.ongoing_transactions(), []);
+}
+
+#[test]
+fn old_files_on_top_of_a_compacted_log_are_noticed_after_a_power_failure() {
+    let mut world = compacted();
+    let write_and_roll = |world: &World| {
+        world.put("a", Some("value"));
+        world.log.roll(NOW).unwrap();
+        world.put("b", Some("value"));
+        world.log.flush(world.log.end_offset(), NOW).unwrap();
+    };
+    write_and_roll(&world);
+    let read = |name: &String| (world.path(name), std::fs::read(world.path(name)).unwrap());
+    let backup = Vec::from_iter(world.names().iter().map(read));
+    write_and_roll(&world);
+    std::fs::write(world.path("00000000000000000001.timeindex"), "").unwrap();
+    backup
+        .iter()
+        .for_each(|(path, bytes)| std::fs::write(path, bytes).unwrap());
+    let report = world.reopen(
+        false,
+        Known {
+            replicated: true,
+            ..world.known()
+        },
+    );
+    assert_eq!(report.lost_from, Some(2));
+}
+
+#[test]
+fn retention_waits_until_a_log_with_missing_records_leads_or_follows() {
+    let mut stopped = stopped(true, true);
+    std::fs::remove_file(&stopped.logs()[1]).unwrap();
+    let world = &mut stopped.world;
+    world.set(|settings| settings.retention_ms = 1);
+    world.reopen(true, stopped.known);
+    assert_eq!(world.log.apply_retention(NOW + 2).unwrap(), 0);
+    world.log.copy_again(NOW).unwrap();
+    assert!(world.log.apply_retention(NOW + 2).unwrap() > 0);
 }
