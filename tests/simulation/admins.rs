@@ -267,6 +267,17 @@ impl Admin {
             self.client.ask(leader, &WriteTxnMarkersRequest { markers }, 1).await;
     }
 
+    /// Requests an unclean election for all partitions that have no leader.
+    pub async fn elect_unclean(&mut self, broker: i32) {
+        let request = ElectLeadersRequest {
+            election_type: 1,
+            topic_partitions: None,
+            timeout_ms: 3_000,
+        };
+        // The result is ignored, because the caller uses a partition next.
+        let _: Result<ElectLeadersResponse, _> = self.client.ask(broker, &request, 2).await;
+    }
+
     /// Requests a preferred leader election for all partitions.
     async fn elect(&mut self) {
         let request = ElectLeadersRequest {

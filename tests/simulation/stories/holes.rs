@@ -4,7 +4,7 @@ use crate::admins::Admin;
 use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{BROKER, TOPIC, set_config};
-use crate::damage::{Damage, flip_bit, flip_second_offset, halve, nth_segment};
+use crate::damage::{Damage, flip_bit, flip_second_offset, halve, nth_segment, take_copy};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::replicas::end_of;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
@@ -26,6 +26,9 @@ pub const ALL: &[Story] = &[
     }),
     story("only-good-copy-is-fetched-again", CLUSTER, |stage| {
         Box::pin(only_good_copy_is_fetched_again(stage))
+    }),
+    story("unclean-election-of-a-backup", CLUSTER, |stage| {
+        Box::pin(unclean_election_of_a_backup(stage))
     }),
     story("hole-has-the-marker", CLUSTER, |stage| {
         Box::pin(hole_has_the_marker(stage))
@@ -272,6 +275,22 @@ async fn leader_fails_during_copy(stage: &Stage, loss: Damage) {
         stage.let_lead(broker).await;
         stage.judge(partition).await;
     }
+}
+
+/// Only a backup of the last leader is left. It serves once an administrator has given up the eligible replica.
+async fn unclean_election_of_a_backup(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.write(partition, 5).await;
+    take_copy(3).await.expect("a copy");
+    for broker in [1, 2, 3] {
+        stage.cluster.stop(broker).await;
+    }
+    stage.damage(Damage::OldFolder, 3, "");
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(5)).await;
+    Admin::new(stage.history.clone()).elect_unclean(3).await;
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    stage.judge(partition).await;
 }
 
 /// Starts all brokers, so that broker 3 leads for a while before the others can join the ISR.

@@ -52,7 +52,8 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
         let known = image.partition(partition.topic_id, partition.index)?.clone();
         let least_in_sync = partition.log().settings().min_insync_replicas.min(known.replicas.len());
         Some(Hosted {
-            leads: partition.role().leads,
+            // A leader that waits for its followers before it serves must show as under-replicated.
+            leads: partition.is_elected(),
             known,
             least_in_sync,
             partition,

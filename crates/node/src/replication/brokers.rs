@@ -9,7 +9,7 @@ use ottla_base::clock::{SharedClock, Uptime};
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tokio::sync::Notify;
 
@@ -22,7 +22,8 @@ pub struct Brokers {
     pub own: NodeId,
     clock: SharedClock,
     active: RwLock<ActiveBrokers>,
-    registered: Mutex<BTreeSet<NodeId>>,
+    /// The epochs of all registered brokers.
+    registered: Mutex<BTreeMap<NodeId, i64>>,
     /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
     /// lagging.
     longest_lag_ms: AtomicI64,
@@ -105,12 +106,16 @@ impl Brokers {
     }
 
     pub(crate) fn is_registered(&self, id: NodeId) -> bool {
-        self.registered.lock().contains(&id)
+        self.epoch_of(id).is_some()
+    }
+
+    pub(crate) fn epoch_of(&self, id: NodeId) -> Option<i64> {
+        self.registered.lock().get(&id).copied()
     }
 
     /// Updates the lists of brokers from new metadata.
     pub fn follow(&self, image: &Image) {
-        *self.registered.lock() = image.brokers().map(|broker| broker.id).collect();
+        *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
         let active = image.brokers().filter(|broker| broker.is_active());
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
     }

@@ -45,6 +45,8 @@ pub(super) struct Comparison {
     start: Offset,
     /// The records below this offset are known to be committed.
     high_watermark: Offset,
+    /// A follower whose log ends below this offset was not in sync, or has lost records, too.
+    stale_below: Offset,
     is_empty: bool,
     /// Whether records are missing or damaged before the end.
     has_hole: bool,
@@ -95,17 +97,15 @@ impl Comparison {
         // A log that was created in the place of a lost one does not know how long that was.
         let has_lost_all = log.doubtful_from().is_some() && log.end_offset() == 0;
         let missing_until = log.missing_until().or(has_lost_all.then_some(Offset::MAX));
+        let is_suspect = log.doubtful_from().is_some() || missing_until.is_some();
         Comparison {
             leader_epoch,
+            stale_below: log.high_watermark().min(end),
             epoch: last_epoch.or(log.epoch_at(end)).unwrap_or(-1),
             end,
             start,
-            // The files of a doubtful log may come from a copy, and have other records than those that the checkpoint means.
-            high_watermark: if log.doubtful_from().is_some() {
-                start
-            } else {
-                log.high_watermark()
-            },
+            // The files of such a log may come from a copy, and have other records than those that the checkpoint means.
+            high_watermark: if is_suspect { start } else { log.high_watermark() },
             is_empty: last_epoch.is_none(),
             has_hole: certain < end,
             missing_until: missing_until.filter(|_| !accepts_loss),
@@ -151,13 +151,13 @@ impl Comparison {
 
     /// A follower whose broker was running, and that has more records or has not shown its log, if fewer than `fewest` others
     /// have shown that they have no more. It may only be unable to open the log or to reach the leader, and have the last copy of
-    /// acknowledged records. A log that is shorter than the leader's proves nothing.
+    /// acknowledged records. A stale log proves nothing.
     fn indispensable(&self, fewest: usize, may_return: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let has_no_more = |report: &Report| report.is_complete() && report.better.is_none();
         let witnesses = self
             .followers
             .values()
-            .filter(|report| has_no_more(report) && report.end.is_some_and(|(_, end)| end >= self.end));
+            .filter(|report| has_no_more(report) && report.end.is_some_and(|(_, end)| end >= self.stale_below));
         let awaited = self
             .followers
             .iter()
@@ -273,6 +273,12 @@ impl Partition {
         );
         let is_last_resort = is_unclean || (known.last_known_leaders.contains(&own) && !known.may_be_elected(own));
         let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
+        let eligible = known
+            .eligible_leaders
+            .iter()
+            .filter(|id| **id != own && !known.is_lost(**id));
+        let eligible = eligible.filter_map(|id| Some((*id, self.brokers.epoch_of(*id)?)));
+        let were_eligible = std::mem::replace(&mut held.eligible, eligible.collect());
         if known.leader != own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
             held.comparison = None;
             return;
@@ -289,8 +295,11 @@ impl Partition {
         if is_needed && known.isr.len() > 1 {
             self.ask_for_restart_if_stuck();
         }
-        // The controller elects a replica that is reported as lost only if it is told to.
-        let accepts_loss = is_unclean && (!was_last_resort || known.is_lost(own));
+        // Unless it is told to, the controller neither elects a replica that is reported as lost, nor passes over an eligible one.
+        let is_passed_over =
+            |(id, epoch): &(NodeId, i64)| self.brokers.epoch_of(*id) == Some(*epoch) && !known.is_lost(*id);
+        let accepts_loss =
+            is_unclean && (!was_last_resort || known.is_lost(own) || were_eligible.iter().any(is_passed_over));
         held.comparison =
             is_needed.then(|| Comparison::new(&held.log, known.leader_epoch, accepts_loss, self.brokers.now()));
     }
@@ -530,6 +539,7 @@ mod tests {
             end: 100,
             start: 0,
             high_watermark: 100,
+            stale_below: 90,
             is_empty: false,
             has_hole: false,
             missing_until: None,
@@ -613,7 +623,8 @@ mod tests {
             ("it has the same", (2, 4, 4, 100), None),
             ("it has more", (2, 4, 4, 101), Some(2)),
             ("another one has the same", (3, 4, 4, 100), None),
-            ("another one is behind", (3, 4, 4, 99), Some(2)),
+            ("another one is just behind", (3, 4, 4, 90), None),
+            ("another one is stale", (3, 4, 4, 89), Some(2)),
             ("another one is empty", (3, -1, -1, 0), Some(2)),
         ] {
             let mut comparison = comparison();

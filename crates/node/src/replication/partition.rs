@@ -60,6 +60,8 @@ pub(super) struct Held {
     pub may_be_elected: bool,
     /// Whether the controller would elect this replica, or has elected the leader, only because none is known to be complete.
     pub is_last_resort: bool,
+    /// The other eligible leader replicas, with the epochs of their brokers.
+    pub eligible: Vec<(NodeId, i64)>,
     /// Whether the metadata has this replica in the ISR.
     pub is_in_isr: bool,
     /// Whether a reassignment is adding this replica.
@@ -70,6 +72,12 @@ pub(super) struct Held {
     pub leader: Option<Mutex<Leader>>,
     /// Set while this broker is elected but does not serve yet. Meanwhile `role.leads` is `false`.
     pub comparison: Option<Comparison>,
+}
+
+impl Held {
+    fn is_elected(&self) -> bool {
+        self.role.leads || self.comparison.is_some()
+    }
 }
 
 /// Whether this broker leads the partition, and in which leader epoch.
@@ -153,6 +161,7 @@ impl Partition {
             leads_since: -1,
             may_be_elected: false,
             is_last_resort: false,
+            eligible: Vec::new(),
             is_in_isr: false,
             is_being_added: false,
             directory: None,
@@ -199,6 +208,11 @@ impl Partition {
     /// The role at this moment. It may change right after the call, so appends check it again under the lock.
     pub fn role(&self) -> Role {
         self.held().role
+    }
+
+    /// Whether this broker leads, or will do so once it has compared the logs.
+    pub fn is_elected(&self) -> bool {
+        self.held().is_elected()
     }
 
     /// Applies the metadata of this partition. If the role changes, all waiting requests are woken, because their
@@ -308,7 +322,7 @@ impl Partition {
         let log = replace()?;
         let replaced = log.is_some();
         if let Some(log) = log {
-            log.set_follower(!held.role.leads && held.comparison.is_none());
+            log.set_follower(!held.is_elected());
             held.log = log;
         }
         Ok(replaced)
