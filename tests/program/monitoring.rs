@@ -369,12 +369,13 @@ fn silent_http_connections_do_not_delay_health_checks() {
 fn a_probe_may_send_its_request_late_although_many_connections_are_silent() {
     let watched = start();
     let connect = || TcpStream::connect(("127.0.0.1", watched.http)).unwrap();
-    let mut probe = connect();
-    let _silent: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
+    let silent: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
     // Now the node has accepted all of them.
     assert_eq!(watched.get("/health").0, 200);
-    probe.write_all(b"GET /health HTTP/1.1\r\n\r\n").unwrap();
-    assert!(std::io::read_to_string(probe).unwrap().starts_with("HTTP/1.1 200"));
+    for mut probe in silent {
+        probe.write_all(b"GET /health HTTP/1.1\r\n\r\n").unwrap();
+        assert!(std::io::read_to_string(probe).unwrap().starts_with("HTTP/1.1 200"));
+    }
 }
 
 /// The page shows the traffic of each topic.

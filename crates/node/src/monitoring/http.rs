@@ -163,17 +163,17 @@ pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::R
             accepted = socket.accept() => accepted,
             _ = stop.wait_for(|stopping| *stopping) => return,
         };
-        let Ok((stream, peer)) = accepted else {
+        let Ok((mut stream, peer)) = accepted else {
             sleep(PAUSE).await;
             continue;
         };
         let (site, places) = (site.clone(), places.clone());
         system::spawn(async move {
             let serving = async {
-                unless_crowded(&places.silent, places.patience_to_begin, stream.readable()).await?;
+                let first = unless_crowded(&places.silent, places.patience_to_begin, stream.read_u8()).await?;
                 let _connection = places.connections.acquire().await;
                 drop(place);
-                Box::pin(exchange(stream, peer.ip().to_canonical(), &site, &places)).await
+                Box::pin(exchange(stream, first, peer.ip().to_canonical(), &site, &places)).await
             };
             // An error means that the client has disconnected, so it can be ignored.
             let _ = timeout(PATIENCE, serving).await;
@@ -181,12 +181,12 @@ pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::R
     }
 }
 
-/// Serves one connection: reads the request, checks its host name, and writes the response.
-async fn exchange(mut stream: TcpStream, peer: IpAddr, site: &impl Site, places: &Places) -> io::Result<()> {
+/// Serves one connection: reads the request after its `first` byte, checks its host name, and writes the response.
+async fn exchange(mut stream: TcpStream, first: u8, peer: IpAddr, site: &impl Site, places: &Places) -> io::Result<()> {
     let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     let is_local = stream.local_addr().is_ok_and(is_loopback);
     let mut is_head = false;
-    let response = match unless_crowded(&places.connections, PATIENCE_TO_ASK, read(&mut stream, peer)).await? {
+    let response = match unless_crowded(&places.connections, PATIENCE_TO_ASK, read(&mut stream, first, peer)).await? {
         Parsed::Request(request) if !request.may_be_answered(is_local, |name| site.is_called(name)) => {
             Response::text(403, "call this node by its address or by its advertised name\n")
         }
@@ -240,8 +240,8 @@ async fn unless_crowded<T>(
 }
 
 /// Reads until the request is complete or too large, or the client closes.
-async fn read(stream: &mut TcpStream, peer: IpAddr) -> io::Result<Parsed> {
-    let mut bytes = Vec::new();
+async fn read(stream: &mut TcpStream, first: u8, peer: IpAddr) -> io::Result<Parsed> {
+    let mut bytes = vec![first];
     loop {
         let mut piece = [0; 4096];
         let length = stream.read(&mut piece).await?;
