@@ -7,7 +7,7 @@
 
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::locks::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -18,6 +18,9 @@ const LONGEST_MS: i64 = 1_000;
 
 /// When this many delays are remembered, those that are over are removed.
 const MANY: usize = 1_000;
+
+/// If logins of this many users fail from one address, its delay applies to all users: a guesser may try one password on each.
+const MANY_USERS: usize = 32;
 
 /// Maximum number of remembered pairs of an address and a user.
 const MOST_PROVEN: usize = 100_000;
@@ -45,12 +48,19 @@ pub enum Outcome {
     Expired,
 }
 
+/// The delay of logins from one address.
+#[derive(Default)]
+struct Delay {
+    until: Uptime,
+    /// Hashes of the users whose logins have failed since the delay began.
+    users: HashSet<u64>,
+}
+
 /// The outcomes of all logins on this node.
 #[derive(Default)]
 pub struct Logins {
     by_listener: Mutex<BTreeMap<Arc<str>, Counts>>,
-    /// The time until which logins are delayed, by the hash of an address, and by that of an address and a user.
-    delayed: Mutex<HashMap<u64, Uptime>>,
+    delayed: Mutex<HashMap<IpAddr, Delay>>,
     /// Hashes of pairs of an address and a user who has logged in from there, with the time of the first response.
     proven: Mutex<HashMap<u64, Uptime>>,
     hashes: RandomState,
@@ -79,22 +89,32 @@ impl Logins {
     /// response.
     pub fn wrong(&self, address: IpAddr, user: &str, penalty_ms: i64, now: Uptime) -> Duration {
         let mut delayed = self.delayed.lock();
-        // Only before the map would grow, because a guesser may try thousands of names in a second.
-        if delayed.len() + 2 > delayed.capacity().max(MANY) {
-            delayed.retain(|_, until| *until > now);
+        if delayed.len() >= MANY {
+            delayed.retain(|_, delay| delay.until > now);
         }
         let address = neighbourhood(address);
-        let keys = [self.hashes.hash_one(address), self.hashes.hash_one((address, user))];
-        let before = delayed.get(&keys[0]).map_or(now, |until| now.max(*until));
-        let until = (before + penalty_ms).min(now + LONGEST_MS);
-        delayed.extend(keys.map(|key| (key, until)));
-        now.until(until).max(milliseconds(penalty_ms))
+        let delay = delayed.entry(address).or_default();
+        if delay.until <= now {
+            delay.users.clear();
+        }
+        if delay.users.len() < MANY_USERS {
+            delay.users.insert(self.hashes.hash_one((address, user)));
+        }
+        delay.until = (delay.until.max(now) + penalty_ms).min(now + LONGEST_MS);
+        now.until(delay.until).max(milliseconds(penalty_ms))
     }
 
     /// Remembers a successful login from this address. Returns how long to delay the response.
     pub fn correct(&self, address: IpAddr, user: &str, now: Uptime) -> Duration {
-        let key = self.hashes.hash_one((neighbourhood(address), user));
-        let delayed_until = self.delayed.lock().get(&key).copied().unwrap_or(now);
+        let address = neighbourhood(address);
+        let key = self.hashes.hash_one((address, user));
+        let applies = |delay: &&Delay| delay.users.len() == MANY_USERS || delay.users.contains(&key);
+        let delayed_until = self
+            .delayed
+            .lock()
+            .get(&address)
+            .filter(applies)
+            .map_or(now, |delay| delay.until);
         let mut proven = self.proven.lock();
         // Forgetting is safe: it only means that the next login of each user may be delayed once more.
         if proven.len() >= MOST_PROVEN {
@@ -150,21 +170,31 @@ mod tests {
         logins.wrong(address, "known", PENALTY_MS, now);
         assert_eq!(logins.correct(address, "known", now), Duration::ZERO);
         for _ in 0..2 {
-            assert_eq!(logins.correct(address, "new", now), Duration::from_millis(100));
+            assert_eq!(logins.correct(address, "new", now), Duration::from_millis(200));
         }
         logins.wrong(address, "new", PENALTY_MS, now + PENALTY_MS);
-        assert_eq!(logins.correct(address, "new", now + PENALTY_MS), Duration::ZERO);
+        assert_eq!(logins.correct(address, "new", now + 2 * PENALTY_MS), Duration::ZERO);
+    }
+
+    #[test]
+    fn failed_logins_of_many_users_delay_all_new_users_from_that_address() {
+        let (logins, now) = (Logins::default(), Uptime(9_000));
+        let address = Ipv4Addr::LOCALHOST.into();
+        for user in 0..MANY_USERS {
+            logins.wrong(address, &user.to_string(), PENALTY_MS, now);
+        }
+        assert_eq!(logins.correct(address, "next", now), milliseconds(LONGEST_MS));
     }
 
     #[test]
     fn addresses_whose_login_delay_has_expired_are_forgotten() {
         let logins = Logins::default();
-        for second in 0..30_u32 {
+        for second in 0..3_u32 {
             for number in 0..MANY as u32 {
                 let address = Ipv4Addr::from_bits(second * 1_000_000 + number).into();
                 logins.wrong(address, "a", PENALTY_MS, Uptime(i64::from(second) * 1_000));
             }
         }
-        assert!(logins.delayed.lock().len() <= 8 * MANY);
+        assert!(logins.delayed.lock().len() <= MANY);
     }
 }
