@@ -52,6 +52,8 @@ pub struct Unended {
 
 /// Maximum difference that is assumed between a producer's clock and the coordinator's.
 const LARGEST_SKEW_MS: i64 = 60_000;
+/// Maximum time that is assumed between a decision and its markers.
+const MARKER_DELAY_MS: i64 = 1_000;
 
 /// How the transactions of one producer have ended, as far as the log still contained it when it was loaded.
 pub struct Endings {
@@ -59,8 +61,8 @@ pub struct Endings {
     since: ProducerEpoch,
     /// When the outcome of the latest transaction was decided.
     decided: Timestamp,
-    /// Whether the times of these transactions go back anywhere. Then they cannot prove that a transaction is newer than all others.
-    was_clock_set_back: bool,
+    /// The latest time from which the clock was set back during these transactions.
+    set_back_from: Option<Timestamp>,
     /// The endings in each partition, oldest first.
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
 }
@@ -121,7 +123,7 @@ impl Endings {
         Endings {
             since: epoch,
             decided: NO_TIMESTAMP,
-            was_clock_set_back: false,
+            set_back_from: None,
             partitions: HashMap::new(),
         }
     }
@@ -150,7 +152,10 @@ impl Endings {
     /// Stores the outcome of a transaction from its PrepareCommit or PrepareAbort record.
     pub(in crate::transaction) fn remember(&mut self, transaction: &Transaction) {
         let next = Ending::new(transaction);
-        self.was_clock_set_back |= transaction.started < self.decided || transaction.updated < transaction.started;
+        let before = self.decided.max(transaction.started);
+        if transaction.started.min(transaction.updated) < before {
+            self.set_back_from = self.set_back_from.max(Some(before));
+        }
         self.decided = next.decided;
         for (topic, partitions) in &transaction.partitions {
             for partition in partitions {
@@ -160,6 +165,13 @@ impl Endings {
                 }
             }
         }
+    }
+
+    /// Whether the time of the last marker can be compared with those of later transactions. It cannot if the clock may have been
+    /// set back since.
+    fn is_clock_good(&self, unended: &Unended) -> bool {
+        self.set_back_from
+            .is_none_or(|from| unended.last_marker > Some(from.saturating_add(MARKER_DELAY_MS)))
     }
 
     /// Finds the ending that belongs to this open transaction. Returns `None` if none is known for its partition and
@@ -210,7 +222,7 @@ impl Endings {
                 commit: ending.commit,
                 epoch: ending.marker_epoch.unwrap_or(epoch.saturating_add(1)),
             },
-            None if self.was_clock_set_back => Fate::Unclear,
+            None if !self.is_clock_good(unended) => Fate::Unclear,
             // The open transaction is newer than all known ones, and the coordinator has lost it.
             None => Fate::Unknown,
         })
@@ -244,7 +256,7 @@ impl Transactions {
         };
         // The partition already has the marker of the prepared transaction. So the open one is the next, of which the
         // coordinator has lost all records. The marker that is sent again must not end it, too.
-        let is_clock_good = endings.is_none_or(|endings| !endings.was_clock_set_back);
+        let is_clock_good = endings.is_none_or(|endings| endings.is_clock_good(unended));
         let has_marker = |written: Timestamp| is_clock_good && written >= known.updated && written > known.started;
         if may_be_current && !owns_epoch && known.state.is_prepared() && unended.last_marker.is_some_and(has_marker) {
             return Fate::Unknown;
@@ -578,6 +590,8 @@ mod tests {
             driver.settle();
             assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
         }
+        let much_later = Some(last_marker + 2 * MARKER_DELAY_MS);
+        assert_eq!(fate(&mut driver, producer, 0, much_later), Fate::Unknown);
     }
 
     #[test]
