@@ -50,19 +50,8 @@ pub async fn handle(
 ) -> FindCoordinatorResponse {
     let (kind, image) = (request.key_type, &OnceCell::new());
     if cx.prefix.version < FIRST_VERSION_WITH_LIST {
-        return match find(
-            cx,
-            metadata,
-            controller,
-            coordinators,
-            Key {
-                kind,
-                name: &request.key,
-                image,
-            },
-        )
-        .await
-        {
+        let name = &request.key;
+        return match find(cx, metadata, controller, coordinators, Key { kind, name, image }).await {
             Ok(CoordinatorAddress { node_id, host, port }) => FindCoordinatorResponse {
                 error_message: Some(ErrorCode::None.name().into()),
                 node_id,
@@ -81,18 +70,8 @@ pub async fn handle(
     }
     let mut results = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(
-            cx,
-            metadata,
-            controller,
-            coordinators,
-            Key {
-                kind,
-                name: &key,
-                image,
-            },
-        )
-        .await;
+        let name = &key;
+        let found = find(cx, metadata, controller, coordinators, Key { kind, name, image }).await;
         results.push(match found {
             Ok(CoordinatorAddress { node_id, host, port }) => Coordinator {
                 key,
