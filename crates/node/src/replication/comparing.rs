@@ -48,8 +48,8 @@ pub(super) struct Comparison {
     /// A follower whose log ends below this offset was not in sync, or has lost records, too.
     stale_below: Offset,
     is_empty: bool,
-    /// Whether records are missing or damaged before the end.
-    has_hole: bool,
+    /// The first offset before the end at which records are missing or damaged.
+    hole: Option<Offset>,
     /// The offset after the last record that is known to be missing here, unless an administrator has given these records up.
     missing_until: Option<Offset>,
     began: Uptime,
@@ -107,7 +107,7 @@ impl Comparison {
             // The files of such a log may come from a copy, and have other records than those that the checkpoint means.
             high_watermark: if is_suspect { start } else { log.high_watermark() },
             is_empty: last_epoch.is_none(),
-            has_hole: certain < end,
+            hole: (certain < end).then_some(certain),
             missing_until: missing_until.filter(|_| !accepts_loss),
             began,
             has_warned: false,
@@ -139,7 +139,7 @@ impl Comparison {
             return;
         }
         let has_all = epoch == self.epoch || (self.is_empty && epoch > self.epoch);
-        let has_more = fetch.offset > self.end || (fetch.offset == self.end && self.has_hole);
+        let has_more = fetch.offset > self.end || (fetch.offset == self.end && self.hole.is_some());
         if has_all && has_more {
             report.better = Some(fetch);
         }
@@ -208,19 +208,21 @@ impl Comparison {
     /// If the leader's log has a hole: how far the follower has come that most likely has these records.
     fn best_end(&self) -> Option<Offset> {
         let ends = self.followers.values().filter_map(|report| report.end);
-        ends.max().filter(|_| self.has_hole).map(|(_, end)| end.min(self.end))
+        ends.max()
+            .filter(|_| self.hole.is_some())
+            .map(|(_, end)| end.min(self.end))
     }
 
     /// The offset below which followers must not fetch at first, so that none copies the hole and is elected, and the exceptions.
-    /// If no intact follower has the missing records, a damaged one may still have them.
+    /// If no intact follower has any of the missing records, a damaged one may still have them.
     fn floor(&self) -> (Option<Offset>, Vec<NodeId>) {
         let damaged = self.followers.iter().filter(|(_, report)| report.is_damaged);
         let damaged = Vec::from_iter(damaged.map(|(id, _)| *id));
         let hole_end = self
             .missing_until
-            .filter(|_| self.has_hole)
+            .filter(|_| self.hole.is_some())
             .map(|until| until.min(self.end));
-        if self.best_end() < hole_end && !damaged.is_empty() {
+        if hole_end.is_some() && self.best_end() <= self.hole && !damaged.is_empty() {
             (hole_end, damaged)
         } else {
             (self.best_end(), Vec::new())
@@ -541,7 +543,7 @@ mod tests {
             high_watermark: 100,
             stale_below: 90,
             is_empty: false,
-            has_hole: false,
+            hole: None,
             missing_until: None,
             began: Uptime(0),
             has_warned: false,
@@ -608,7 +610,7 @@ mod tests {
     #[test]
     fn an_equal_log_is_better_than_one_with_a_hole() {
         let mut comparison = Comparison {
-            has_hole: true,
+            hole: Some(40),
             ..comparison()
         };
         [(2, 4, 4, 50), (3, 4, 4, 100)]
@@ -648,7 +650,7 @@ mod tests {
         ] {
             let mut comparison = Comparison {
                 missing_until,
-                has_hole: missing_until == Some(60),
+                hole: (missing_until == Some(60)).then_some(40),
                 ..comparison()
             };
             answer(&mut comparison, (3, 4, 4, other_end), LONGEST_MS);
