@@ -82,7 +82,7 @@ fn origin_of(folder: &Path) -> Option<String> {
 }
 
 /// Signs of a restore, as two words. The first changes if `meta.properties` is replaced; its inode alone is not enough, because a
-/// restored file often gets the one that was just freed. The second also changes if that file is overwritten, or the extents file
+/// restored file often gets the one that was just freed. The second also changes if that file gets a new time, or the extents file
 /// is replaced.
 fn fingerprint(folder: &Path) -> [String; 2] {
     let Ok(meta) = std::fs::metadata(folder.join("meta.properties")) else {
@@ -96,8 +96,8 @@ fn fingerprint(folder: &Path) -> [String; 2] {
         format!("{:020}.{:020}", meta.ino(), created.unwrap_or_default().as_nanos()),
         format!(
             "{}.{:09}.{:020}",
-            meta.ctime(),
-            meta.ctime_nsec(),
+            meta.mtime(),
+            meta.mtime_nsec(),
             extents_inode(folder)
         ),
     ]

@@ -238,7 +238,11 @@ impl Hosting {
     /// A log dir whose clean stop is older than the last registration was restored from a backup.
     fn look_for_old_stops(&self, image: &Image) {
         let Some(last) = image.broker(self.node_id) else { return };
-        for dir in self.dirs.dirs() {
+        // A log dir that was offline at the last start is old for a good reason.
+        let dirs = self.dirs.dirs().iter();
+        for dir in
+            dirs.filter(|dir| last.directories.is_empty() || dir.id().is_some_and(|id| last.directories.contains(&id)))
+        {
             let stop = dir.last_stop();
             // The last process may also have ended before it had opened the logs.
             let is_of_last = stop.intact.contains(&last.incarnation);
