@@ -163,12 +163,12 @@ impl Log {
             self.name
         );
         may_take_long(|| {
-            // A log that only lacks its topic id may belong to another topic.
-            if self.is_empty_from(from) || !self.has_lost_records() {
-                self.truncate_to(from, now)
-            } else if from > 0 && from <= self.log_start() {
+            if self.has_lost_records() && from > 0 && from <= self.log_start() {
                 // The damage may lie among deleted records. So the first segment is not read, and the producers are forgotten.
                 self.truncate_fully_to_copy(from, now)
+            } else if self.is_empty_from(from) || !self.has_lost_records() {
+                // A log that only lacks its topic id may belong to another topic.
+                self.truncate_to(from, now)
             } else {
                 self.truncate_to_copy(from, now)
             }

@@ -171,9 +171,7 @@ impl Opening<'_> {
             // Without the list, nothing proves that there was no segment in the gap.
             None if self.listed.is_none() && self.how.is_own && !self.how.clean => Ok(next.base_offset),
             // The list names all flushed segments. If it ends earlier, it was restored from a copy together with this one.
-            None if next.base_offset < self.how.recovery_point && last_listed == Some(&closed.base_offset) => {
-                Ok(next.base_offset)
-            }
+            None if last_listed == Some(&closed.base_offset) => Ok(next.base_offset),
             None => closed.indexed_end(),
         }
     }

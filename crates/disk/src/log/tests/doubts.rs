@@ -799,28 +799,36 @@ fn a_missing_segment_is_noticed_after_a_clean_stop_even_if_the_sizes_were_lost()
 }
 
 #[test]
-fn a_snapshot_from_before_the_first_segment_does_not_reopen_a_transaction() {
-    let mut world = World::new();
-    world.append(&transactional(5, 0, 0)).unwrap();
-    world.log.roll(NOW).unwrap();
-    world
-        .log
-        .append(&marker(5, 0, true), &How::coordinator(0), NOW)
-        .unwrap();
-    world.fill(2);
-    let log_start = world.log.delete_records(3).unwrap();
-    for name in world.names().iter().filter(|name| name.ends_with(".log")) {
-        std::fs::remove_file(world.path(name)).unwrap();
+fn losing_the_segment_with_a_deleted_marker_does_not_reopen_its_transaction() {
+    for replicated in [false, true] {
+        let mut world = World::new();
+        world.append(&transactional(5, 0, 0)).unwrap();
+        world.log.roll(NOW).unwrap();
+        world
+            .log
+            .append(&marker(5, 0, true), &How::coordinator(0), NOW)
+            .unwrap();
+        world.fill(2);
+        let log_start = world.log.delete_records(3).unwrap();
+        world.log.apply_retention(NOW).unwrap();
+        let segment = world.path("00000000000000000001.log");
+        // An emptied file keeps its snapshot valid, so only a new copy can repair that case.
+        if replicated {
+            std::fs::write(segment, "").unwrap();
+        } else {
+            std::fs::remove_file(segment).unwrap();
+        }
+        world.reopen(
+            false,
+            Known {
+                log_start,
+                replicated,
+                ..world.known()
+            },
+        );
+        world.log.copy_again(NOW).unwrap();
+        assert_eq!(world.log.ongoing_transactions(), [], "replicated: {replicated}");
     }
-    world.reopen(
-        false,
-        Known {
-            log_start,
-            replicated: true,
-            ..world.known()
-        },
-    );
-    assert_eq!(world.log.ongoing_transactions(), []);
 }
 
 #[test]
