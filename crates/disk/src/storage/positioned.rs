@@ -73,7 +73,7 @@ const SECTOR: usize = 512;
 /// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
 /// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
 /// begin at `from`. Records may have zeros, too, so a page that has anything before them counts only with `may_be_torn`.
-/// So does a page that lacks only one of its sectors, or the part of a sector from `from` on.
+/// So does a page that lacks only one of its sectors, or the end of one.
 pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_be_torn: bool) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
@@ -102,7 +102,8 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
         let before_sector = (at.next_multiple_of(SECTOR as u64) - at) as usize;
         let (part, sectors) = bytes.split_at_checked(before_sector).unwrap_or_default();
         let lacks_part = part.iter().all(|byte| *byte == 0) && part.len() as u64 > zeros_of_header;
-        if may_be_torn && is_read && (lacks_part || sectors.as_chunks().0.contains(&[0; SECTOR])) {
+        let lacks_end = |sector: &[u8]| sector.ends_with(&[0; LONGER_THAN_IN_A_HEADER as usize + 1]);
+        if may_be_torn && is_read && (lacks_part || sectors.chunks_exact(SECTOR).chain([part]).any(lacks_end)) {
             return Ok(true);
         }
         at = end;

@@ -177,13 +177,19 @@ fn an_unreplicated_log_ends_before_a_page_that_was_never_flushed() {
 
 #[test]
 fn an_unreplicated_log_ends_before_a_sector_or_a_write_that_was_never_flushed() {
-    for lost in ["sector", "rest of a sector", "end of a closed segment"] {
+    for lost in [
+        "sector",
+        "rest of a sector",
+        "end of a sector",
+        "end of a closed segment",
+    ] {
         let mut stopped = stopped(false, false);
         let file = File::options().write(true).open(&stopped.logs()[0]).unwrap();
         let second = stopped.whole[0].len() as u64;
         match lost {
             "sector" => file.write_all_at(&[0; 512], PAGE + 1024),
             "rest of a sector" => file.write_all_at(&vec![0; 1024 - second as usize], second),
+            "end of a sector" => file.write_all_at(&[0; 100], 1024 - 100),
             _ => file.set_len(second),
         }
         .unwrap();
