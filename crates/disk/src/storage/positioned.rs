@@ -68,12 +68,12 @@ pub(crate) fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: 
 /// Unit in which the operating system writes to the disk.
 const PAGE: u64 = 4096;
 /// Unit that a disk writes completely or not at all.
-const SECTOR: usize = 512;
+const SECTOR: u64 = 512;
 
 /// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
 /// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
 /// begin at `from`. Records may have zeros, too, so a page that has anything before them counts only with `may_be_torn`.
-/// So does a page that lacks only one of its sectors, or the end of one.
+/// Then each sector is judged like a page.
 pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_be_torn: bool) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;
@@ -83,11 +83,12 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
     } else {
         LONGER_THAN_IN_A_HEADER
     };
-    let mut page = vec![0; PAGE as usize];
+    let unit = if may_be_torn { SECTOR } else { PAGE };
+    let mut page = vec![0; unit as usize];
     let (mut at, size) = (from, file.metadata()?.len());
     while at < to {
         // The last page ends with the file.
-        let end = ((at / PAGE + 1) * PAGE).min(size.max(to));
+        let end = ((at / unit + 1) * unit).min(size.max(to));
         let length = end.min(to) - at;
         let bytes = &mut page[..length as usize];
         let is_read = read_at_most(file, bytes, at)? == bytes.len();
@@ -98,13 +99,6 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
             if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || has_zeroed_offset {
                 return Ok(true);
             }
-        }
-        let before_sector = (at.next_multiple_of(SECTOR as u64) - at) as usize;
-        let (part, sectors) = bytes.split_at_checked(before_sector).unwrap_or_default();
-        let lacks_part = part.iter().all(|byte| *byte == 0) && part.len() as u64 > zeros_of_header;
-        let lacks_end = |sector: &[u8]| sector.ends_with(&[0; LONGER_THAN_IN_A_HEADER as usize + 1]);
-        if may_be_torn && is_read && (lacks_part || sectors.chunks_exact(SECTOR).chain([part]).any(lacks_end)) {
-            return Ok(true);
         }
         at = end;
     }
