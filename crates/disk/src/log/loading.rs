@@ -9,6 +9,7 @@ use crate::log::losses;
 use crate::log::open::{OpenHow, OpenReport};
 use crate::log::replica::Log;
 use crate::log::settings::LogSettings;
+use crate::log::start;
 use crate::log::table::Broken;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::folder::Folder;
@@ -20,6 +21,7 @@ use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, PartitionId, Timestamp, Uuid};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,8 +56,8 @@ pub struct LoadReport {
     pub failed_dirs: Vec<(PathBuf, String)>,
     /// Logs in which records are missing or damaged.
     pub doubtful: Vec<(Uuid, PartitionId)>,
-    /// For logs with missing or damaged records: the offset up to which they are complete, by folder.
-    whole_to: HashMap<PathBuf, Offset>,
+    /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
+    complete: HashMap<PathBuf, Range<Offset>>,
     /// Bytes whose checksums were verified, in all logs together.
     pub recovered_bytes: u64,
     /// Bytes of incomplete writes that were cut off, in all logs together.
@@ -356,9 +358,8 @@ impl LogDirs {
                 if log.doubtful_from().is_some() {
                     report.doubtful.push((log.topic_id(), log.partition()));
                 }
-                report
-                    .whole_to
-                    .extend(opened.lost_from.map(|from| (path.clone(), from)));
+                let complete = opened.deleted_below..opened.lost_from.unwrap_or(log.end_offset());
+                report.complete.insert(path.clone(), complete);
                 let name = path.display();
                 report
                     .warnings
@@ -374,7 +375,7 @@ impl LogDirs {
                     report
                         .warnings
                         .extend(given_up.err().map(|rejection| rejection.message));
-                } else if let Some(loser) = self.adopt(hosted, &report.whole_to) {
+                } else if let Some(loser) = self.adopt(hosted, &mut report) {
                     let name = loser.log.path().display().to_string();
                     report.warnings.push(format!(
                         "{name} is there twice; the more recent log stays, and this one is set aside"
@@ -410,19 +411,31 @@ impl LogDirs {
     /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
     /// partition. The one whose complete part ends in the later leader epoch stays, or else the longer one. The other
     /// one is returned.
-    fn adopt(&self, hosted: Hosted, whole_to: &HashMap<PathBuf, Offset>) -> Option<Hosted> {
-        let end_of = |log: &Log| {
-            let end = whole_to.get(&*log.path()).copied().unwrap_or(log.end_offset());
+    fn adopt(&self, hosted: Hosted, report: &mut LoadReport) -> Option<Hosted> {
+        let other = self.table_mut().logs.insert(hosted.clone())?;
+        let complete = |log: &Log| report.complete.get(&*log.path()).cloned().unwrap_or_default();
+        let rank = |log: &Log, rival: &Log| {
+            let Range { start, end } = complete(log);
+            // A power failure may have taken the first segments of a copy that was never flushed.
+            let has_beginning = log.recovery_point() > 0 || log.log_start() <= start.max(rival.log_start());
             // If all records were deleted, the only epoch begins at the end.
-            (log.epoch_at(end - 1).or(log.epoch_at(end)), end)
+            (has_beginning, log.epoch_at(end - 1).or(log.epoch_at(end)), end)
         };
-        let end = end_of(&hosted.log);
-        let other = self.table_mut().logs.insert(hosted)?;
-        if end_of(&other.log) > end {
-            self.adopt(other, whole_to)
+        let (winner, loser) = if rank(&other.log, &hosted.log) > rank(&hosted.log, &other.log) {
+            (other, hosted)
         } else {
-            Some(other)
+            (hosted, other)
+        };
+        // Only the loser may know of a DeleteRecords. With another epoch there, these are not the same records.
+        let deleted_below = complete(&loser.log).start;
+        let has_same_records = winner.log.epoch_at(deleted_below) == loser.log.epoch_at(deleted_below);
+        if deleted_below > winner.log.log_start() && has_same_records {
+            let advanced = winner.log.advance_log_start(deleted_below);
+            let kept = advanced.and_then(|()| winner.log.guarded(start::flush(&winner.log.folder)));
+            report.warnings.extend(kept.err().map(|rejection| rejection.message));
         }
+        self.table_mut().logs.insert(winner);
+        Some(loser)
     }
 
     /// Closes a log and renames its folder to `-stray`, which keeps the records for an administrator. `None` if the

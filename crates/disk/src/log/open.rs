@@ -23,7 +23,7 @@ use crate::log::start;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
-use crate::storage::replace::{read_small, remove_if_there, replace, sync, sync_folder};
+use crate::storage::replace::{read_if_small, remove_if_there, replace, sync, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, partition_metadata};
@@ -64,6 +64,8 @@ pub struct OpenReport {
     /// Number of bytes cut off because the last write was incomplete.
     pub cut_bytes: u64,
     pub damaged: Vec<Damaged>,
+    /// The records below this offset were deleted on purpose. The log begins later if it has lost its first segments.
+    pub deleted_below: Offset,
     /// The first offset from which records are missing or damaged.
     pub lost_from: Option<Offset>,
     /// One sentence for each problem found.
@@ -118,6 +120,7 @@ impl Log {
         };
         opening.note_strange(&inventory);
         opening.find_log_start(&inventory)?;
+        opening.report.deleted_below = opening.how.log_start;
         // Otherwise old damage among deleted records would end a log that has lost its recovery point.
         opening.how.recovery_point = opening.how.recovery_point.max(opening.how.log_start);
         opening.recall_doubt(&inventory)?;
@@ -462,11 +465,8 @@ impl Opening<'_> {
         if !inventory.has_epochs {
             return Ok(None);
         }
-        match read_small(&self.folder.named(folder::EPOCHS), epoch_checkpoint::MAX_BYTES) {
-            Ok(bytes) => Ok(bytes.and_then(|bytes| epoch_checkpoint::decode(&bytes))),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
-            Err(error) => Err(error),
-        }
+        let bytes = read_if_small(&self.folder.named(folder::EPOCHS), epoch_checkpoint::MAX_BYTES)?;
+        Ok(bytes.and_then(|bytes| epoch_checkpoint::decode(&bytes)))
     }
 
     /// Index of the first segment whose checksums must be verified; `None` after a clean shutdown that left everything

@@ -110,6 +110,14 @@ pub(crate) fn read_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8>>>
     Ok(Some(bytes))
 }
 
+/// Like `read_small`, for a file that can be rebuilt. One that is too large counts as missing.
+pub(crate) fn read_if_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8>>> {
+    match read_small(path, limit) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+        read => read,
+    }
+}
+
 /// Reads a file that holds one decimal number. `None` if there is no such file.
 pub(crate) fn read_number(path: &Path, if_damaged: i64) -> io::Result<Option<i64>> {
     let bytes = read_small(path, 100)?;

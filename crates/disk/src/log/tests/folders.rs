@@ -407,6 +407,62 @@ fn of_two_logs_of_a_partition_the_one_with_the_later_leader_epoch_stays() {
     assert_eq!((hosted.dir.path(), hosted.log.end_offset()), (&*broker.path("two"), 4));
 }
 
+/// Moves a flushed log of 20 records, of which the first three are deleted, and adds a record. Then the power fails before the
+/// new folder is flushed, and `harm` changes its files, which are sorted by name.
+fn lose_power_at_the_end_of_a_move(harm: impl FnOnce(Vec<PathBuf>)) -> Broker {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.flush_for_good(20, NOW).unwrap();
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    log.delete_records(3).unwrap();
+    broker.copy();
+    drop(log);
+    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.fill(0, 1);
+    let files = std::fs::read_dir(broker.path("two/t-0")).unwrap();
+    let mut files = Vec::from_iter(files.map(|file| file.unwrap().path()));
+    files.sort();
+    harm(files);
+    // The file does not exist if the file system does not show when it was mounted.
+    let _ = std::fs::remove_file(broker.path("two/.ottla_extents"));
+    broker.restart(false).0
+}
+
+#[test]
+fn deleted_records_do_not_return_if_the_power_fails_at_the_end_of_a_move() {
+    let broker = lose_power_at_the_end_of_a_move(|files| {
+        for name in [".ottla_start", "leader-epoch-checkpoint"] {
+            std::fs::remove_file(files[0].with_file_name(name)).unwrap();
+        }
+    });
+    let log = broker.dirs.get("t", 0).unwrap();
+    assert_eq!(log.log_start()..log.end_offset(), 3..21);
+}
+
+#[test]
+fn flushed_records_survive_whichever_files_a_power_failure_takes_at_the_end_of_a_move() {
+    for seed in 0..100 {
+        let broker = lose_power_at_the_end_of_a_move(|files| {
+            for (index, file) in files.iter().enumerate() {
+                match crc32c::crc32c(format!("{seed} {index}").as_bytes()) % 7 {
+                    0 => std::fs::remove_file(file).unwrap(),
+                    1 => std::fs::write(file, "").unwrap(),
+                    _ => {}
+                }
+            }
+        });
+        let log = broker.dirs.get("t", 0).unwrap();
+        assert_eq!(log.log_start(), 3, "seed {seed}");
+        for offset in 3..20 {
+            let bytes = log.read(offset, 1, true, 20).unwrap().bytes().unwrap();
+            assert!(bytes.starts_with(&offset.to_be_bytes()), "seed {seed}, offset {offset}");
+        }
+    }
+}
+
 #[test]
 fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
     let broker = Broker::start();
