@@ -55,7 +55,12 @@ impl TxnIndex {
 
     /// Uses an existing file of `length` bytes. Returns `false` if one of its entries is incomplete or invalid.
     pub fn adopt(&self, length: u64) -> io::Result<bool> {
-        Ok(self.file.adopt(length) && self.read_checksum()?)
+        if !self.file.adopt(length) {
+            return Ok(false);
+        }
+        let (checksum, is_valid) = self.read_checksum()?;
+        self.checksum.store(checksum, Ordering::Release);
+        Ok(is_valid)
     }
 
     /// Uses a file that was just written with these entries.
@@ -67,16 +72,15 @@ impl TxnIndex {
         self.checksum.store(checksum, Ordering::Release);
     }
 
-    /// Computes the checksum from the file. Returns whether all entries are valid.
-    fn read_checksum(&self) -> io::Result<bool> {
+    /// The checksum of the file, and whether all its entries are valid.
+    fn read_checksum(&self) -> io::Result<(u32, bool)> {
         let (mut checksum, mut valid) = (0, 0);
         self.file.walk(0, |entry| {
             checksum = crc32c::crc32c_append(checksum, entry);
             valid += u32::from(decode(entry).is_some());
             true
         })?;
-        self.checksum.store(checksum, Ordering::Release);
-        Ok(valid == self.file.count())
+        Ok((checksum, valid == self.file.count()))
     }
 
     /// Replaces all entries. Without any, the file is removed.
@@ -95,8 +99,17 @@ impl TxnIndex {
         let kept = self
             .file
             .last_where(|entry| decode(entry).is_none_or(|txn| txn.last_offset < offset))?;
-        self.file.truncate(kept.map_or(0, |(index, _)| index + 1))?;
-        self.read_checksum().map(drop)
+        let count = kept.map_or(0, |(index, _)| index + 1);
+        if count == self.file.count() {
+            return Ok(());
+        }
+        let was_intact = self.read_checksum()?.0 == self.checksum();
+        self.file.truncate(count)?;
+        // A damaged file keeps a checksum that does not fit it, so that the next start rebuilds it.
+        if was_intact {
+            self.checksum.store(self.read_checksum()?.0, Ordering::Release);
+        }
+        Ok(())
     }
 
     /// Adds the transactions that overlap `from..until` to `found`. Returns `true` if later segments cannot contain any

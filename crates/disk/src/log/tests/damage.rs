@@ -524,6 +524,25 @@ fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_fai
 }
 
 #[test]
+fn a_truncation_does_not_make_a_changed_transaction_index_pass_for_intact() {
+    let mut world = World::new();
+    for producer in [5, 6] {
+        world.append(&transactional(producer, 0, 0)).unwrap();
+        let abort = marker(producer, 0, false);
+        world.log.append(&abort, &How::coordinator(0), NOW).unwrap();
+    }
+    let path = world.path(&format!("{FIRST}.txnindex"));
+    let mut entries = std::fs::read(&path).unwrap();
+    // The last byte of the first producer id.
+    entries[9] ^= 8;
+    std::fs::write(&path, entries).unwrap();
+    world.log.truncate_to(2, NOW).unwrap();
+    let known = world.stop();
+    world.reopen(true, known);
+    assert_eq!(world.log.aborted_transactions(0, 2).unwrap()[0].producer_id, 5);
+}
+
+#[test]
 fn the_transaction_index_is_rebuilt_if_all_indexes_of_a_closed_segment_are_lost() {
     let mut world = World::small_segments();
     world.append(&transactional(5, 0, 0)).unwrap();
