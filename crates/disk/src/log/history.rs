@@ -4,7 +4,7 @@ use crate::log::epochs::Epochs;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::replica::{Log, Writer, segment_of};
-use crate::storage::replace::{read_small, remove_if_there};
+use crate::storage::replace::{read_if_small, remove_if_there};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, producer_snapshot};
@@ -146,11 +146,7 @@ impl Load<'_> {
             .rev()
             .take_while(|(offset, _)| **offset >= oldest)
         {
-            let bytes = match read_small(path, producer_snapshot::MAX_BYTES) {
-                Ok(bytes) => bytes,
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-                Err(error) => return Err(error),
-            };
+            let bytes = read_if_small(path, producer_snapshot::MAX_BYTES)?;
             match bytes.and_then(|bytes| producer_snapshot::decode(&bytes)) {
                 Some(entries) => return Ok(Some((Producers::from_snapshot(&entries, self.now), *offset))),
                 None => {

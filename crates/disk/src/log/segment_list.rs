@@ -6,7 +6,7 @@
 
 use crate::log::replica::Log;
 use crate::storage::folder::{Folder, SEGMENTS};
-use crate::storage::replace::{read_small, remove_if_there, replace};
+use crate::storage::replace::{read_if_small, remove_if_there, replace};
 use crate::storage::segment::Segment;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
@@ -44,10 +44,7 @@ pub(super) fn read(folder: &Folder) -> io::Result<Option<SegmentList>> {
             .map(entry)
             .collect()
     };
-    match read_small(&folder.named(SEGMENTS), MAX_BYTES) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
-        bytes => Ok(bytes?.and_then(decode)),
-    }
+    Ok(read_if_small(&folder.named(SEGMENTS), MAX_BYTES)?.and_then(decode))
 }
 
 /// Replaces the list, and flushes it. A log with a single segment has no gaps between segments, and needs no list.

@@ -4,7 +4,7 @@
 //! segments are deleted. So after a power failure, segments below the start count neither as lost nor as part of the log.
 
 use crate::storage::folder::{EPOCHS, Folder, START};
-use crate::storage::replace::{overwrite, read_small, sync, sync_file};
+use crate::storage::replace::{overwrite, read_if_small, sync, sync_file};
 use ottla_base::types::Offset;
 use std::io;
 
@@ -26,7 +26,7 @@ pub(super) fn keep(folder: &Folder, start: Offset) -> io::Result<()> {
 
 /// The stored offset; 0 if the file is missing or damaged.
 pub(super) fn read(folder: &Folder) -> io::Result<Offset> {
-    let bytes = read_small(&folder.named(START), 100)?.unwrap_or_default();
+    let bytes = read_if_small(&folder.named(START), 100)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     // Earlier versions wrote the number only once.
     let (one, other) = text.split_once(' ').unwrap_or((&text, &text));

@@ -5,7 +5,7 @@
 
 use crate::log::replica::Log;
 use crate::storage::folder::{Folder, TXN_CHECKSUMS};
-use crate::storage::replace::{read_small, replace};
+use crate::storage::replace::{read_if_small, replace};
 use crate::storage::segment::Segment;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
@@ -27,10 +27,7 @@ pub(super) fn read(folder: &Folder) -> io::Result<Checksums> {
         let segment = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         Some((segment, words.next()?.parse().ok()?))
     };
-    let bytes = match read_small(&folder.named(TXN_CHECKSUMS), MAX_BYTES) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Vec::new(),
-        bytes => bytes?.unwrap_or_default(),
-    };
+    let bytes = read_if_small(&folder.named(TXN_CHECKSUMS), MAX_BYTES)?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&bytes)
         .split_inclusive('\n')
         .filter_map(entry)

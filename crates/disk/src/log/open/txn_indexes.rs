@@ -8,7 +8,7 @@ use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::txn_checksums;
 use crate::storage::producer_snapshot;
-use crate::storage::replace::{read_small, sync_folder};
+use crate::storage::replace::{read_if_small, sync_folder};
 use crate::storage::segment::Segment;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
@@ -110,7 +110,7 @@ impl Opening<'_> {
 /// Whether the producer snapshot mentions any transaction; `None` if there is no readable snapshot.
 fn saw_transactions(snapshot: Option<&PathBuf>) -> io::Result<Option<bool>> {
     let Some(path) = snapshot else { return Ok(None) };
-    let bytes = read_small(path, producer_snapshot::MAX_BYTES)?;
+    let bytes = read_if_small(path, producer_snapshot::MAX_BYTES)?;
     let entries = bytes.and_then(|bytes| producer_snapshot::decode(&bytes));
     Ok(entries.map(|entries| entries.iter().any(|entry| entry.coordinator_epoch >= 0)))
 }
