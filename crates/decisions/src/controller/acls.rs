@@ -93,8 +93,11 @@ impl Controller {
         }
         if removed.len() > MAX_RECORDS_PER_COMMAND || left == 0 {
             // Do not delete a part of the matches: the caller would believe that all are deleted.
-            let message =
-                format!("Cannot remove more than {MAX_RECORDS_PER_COMMAND} acls in a single delete operation.");
+            let message = if removed.len() > MAX_RECORDS_PER_COMMAND {
+                format!("Cannot remove more than {MAX_RECORDS_PER_COMMAND} acls in a single delete operation.")
+            } else {
+                "The list of matching acls would be too large. Use fewer or narrower filters.".to_owned()
+            };
             let refused = filters.iter().map(|_| DeleteAclsFilterResult {
                 error_code: ErrorCode::InvalidRequest.code(),
                 error_message: Some(message.as_str().into()),
