@@ -5,6 +5,7 @@ use crate::support::certificates::Authority;
 use crate::support::client::Client;
 use crate::support::cluster::PATIENCE;
 use crate::support::log::batch;
+use crate::support::transactional::until_ready;
 use crate::support::{Broker, Start, TestFolder, users};
 use crate::{share_groups, streams_groups};
 use ottla_base::json::Json;
@@ -16,6 +17,8 @@ use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentia
 use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
 use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_schema::create_acls_response::CreateAclsResponse;
+use ottla_schema::list_groups_request::ListGroupsRequest;
+use ottla_schema::list_groups_response::ListGroupsResponse;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Instant;
@@ -278,6 +281,11 @@ fn a_streams_group_is_shown_with_its_members_and_their_partitions() {
         &streams_groups::join(Vec::new()),
         streams_groups::has_tasks,
     );
+    // ListGroups, which the page uses, fails while any partition of `__consumer_offsets` is still loading.
+    until_ready(|| {
+        let listed: ListGroupsResponse = client.call(5, &ListGroupsRequest::default()).unwrap();
+        (listed.error_code, ())
+    });
     let (_, group) = browser.get("/api/group?group=g");
     assert!(
         group.contains("first-thread") && group.contains(r#""assigned":[["t",0]]"#),
