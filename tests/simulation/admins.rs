@@ -269,23 +269,21 @@ impl Admin {
 
     /// Requests an unclean election for all partitions that have no leader.
     pub async fn elect_unclean(&mut self, broker: i32) {
-        let request = ElectLeadersRequest {
-            election_type: 1,
-            topic_partitions: None,
-            timeout_ms: 3_000,
-        };
-        // The result is ignored, because the caller uses a partition next.
-        let _: Result<ElectLeadersResponse, _> = self.client.ask(broker, &request, 2).await;
+        self.ask_for_elections(broker, 1).await;
     }
 
     /// Requests a preferred leader election for all partitions.
     async fn elect(&mut self) {
+        self.ask_for_elections(Client::anybody(), 0).await;
+    }
+
+    async fn ask_for_elections(&mut self, broker: i32, election_type: i8) {
         let request = ElectLeadersRequest {
+            election_type,
             topic_partitions: None,
             timeout_ms: 3_000,
-            ..Default::default()
         };
         // The result is ignored, because the caller checks the metadata.
-        let _: Result<ElectLeadersResponse, _> = self.client.ask(Client::anybody(), &request, 2).await;
+        let _: Result<ElectLeadersResponse, _> = self.client.ask(broker, &request, 2).await;
     }
 }

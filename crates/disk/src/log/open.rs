@@ -90,6 +90,11 @@ impl OpenHow {
     fn lost_power(&self) -> bool {
         !self.clean && self.extent_at_stop.is_none()
     }
+
+    /// Whether the last stop was clean, but has left no sizes of the logs.
+    fn may_be_from_kafka(&self) -> bool {
+        self.clean && self.extent_at_stop.is_none()
+    }
 }
 
 impl Log {

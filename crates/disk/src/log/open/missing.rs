@@ -92,7 +92,7 @@ impl Opening<'_> {
                 .or(first.filter(|first| *first <= begins))
                 .unwrap_or(0),
         );
-        let missing = if self.how.clean && self.how.extent_at_stop.is_none() {
+        let missing = if self.how.may_be_from_kafka() {
             // Kafka has stopped here, or the sizes were lost, too. Then only indexes without their segment tell.
             orphaned
         } else if self.how.extent_at_stop.is_some() && !self.has_shrunk(inventory.bytes()) {
@@ -113,7 +113,7 @@ impl Opening<'_> {
     /// Marks a compacted log as doubtful if it lacks a segment of its list.
     pub(super) fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
         // After a clean shutdown of Kafka, the list may be outdated.
-        let is_from_kafka = self.how.clean && self.how.extent_at_stop.is_none();
+        let is_from_kafka = self.how.may_be_from_kafka();
         if !self.how.replicated || is_from_kafka || self.listed.is_none() || !self.settings.batches.compacted {
             return Ok(());
         }
