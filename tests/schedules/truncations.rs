@@ -52,6 +52,7 @@ fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
         replicated: false,
         extent_at_stop: None,
         is_own: true,
+        cleaned_to: None,
         now: NOW,
     };
     let place = LogLocation::alone(scene.folder.join("1-t-0"), "t", 0, TOPIC_ID);

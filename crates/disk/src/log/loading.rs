@@ -148,17 +148,21 @@ impl LogDirs {
         }
         let logs = found.iter().filter(|folder| !folder.is_future);
         let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
-        self.check_replaced(&mut found, catalogue, &mut report);
         let shared = Mutex::new(report);
         self.found.store(found.len(), Ordering::Relaxed);
-        // Copies come last, because what happens to each depends on whether its log could be opened.
-        let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
-        for folders in [logs, copies] {
-            self.on_threads(threads_per_dir, &folders, |folder| {
+        let open = |folders: &[FoundFolder]| {
+            self.on_threads(threads_per_dir, folders, |folder| {
                 self.load_one(folder, catalogue, &shared, now);
                 self.opened.fetch_add(1, Ordering::Relaxed);
             });
-        }
+        };
+        // What happens to old folders and to copies depends on whether their log could be opened.
+        let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
+        let (mut replaced, current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
+        open(&current);
+        replaced.retain(|old| self.check_replaced(old, &current, catalogue, &mut shared.lock()));
+        open(&replaced);
+        open(&copies);
         let mut report = shared.into_inner();
         for dir in self.dirs.iter().filter(|dir| !dir.is_online()) {
             // Some logs of this dir may have been opened before it failed.
@@ -177,33 +181,32 @@ impl LogDirs {
         report
     }
 
-    /// Handles old folders of logs that have moved. If the new folder is missing, so are the latest records. A replica
-    /// then counts as lost. The only replica of a partition is not opened while the new folder may be in an offline dir.
-    fn check_replaced(&self, found: &mut Vec<FoundFolder>, catalogue: &dyn Catalogue, report: &mut LoadReport) {
-        let key = |found: &FoundFolder| (found.topic.clone(), found.partition);
-        let current = found.iter().filter(|found| !found.is_future && !found.was_replaced);
-        let current: HashSet<TopicPartition> = current.map(key).collect();
-        let has_offline_dir = self.has_offline_dir();
-        found.retain(|old| {
-            if !old.was_replaced {
-                return true;
-            }
-            let is_outdated = !current.contains(&key(old));
-            if is_outdated && has_offline_dir && !catalogue.is_replicated(&old.topic, old.partition) {
-                return false;
-            }
-            let lost = catalogue
-                .topic_id(&old.topic, old.partition, None)
-                .filter(|_| is_outdated);
-            // `lost_folders` reads the list of losses, so the folder's own mark is not needed after that.
-            let mark = old.dir.path().join(&old.name).join(folder::REPLACED);
-            let noted = losses::add(old.dir.path(), lost.map(|id| (id, old.partition)));
-            if let Err(error) = noted.and_then(|_| remove_if_there(&mark)) {
-                report.warnings.push(format!("{}: {error}", mark.display()));
-                report.doubtful.extend(lost.map(|id| (id, old.partition)));
-            }
-            true
-        });
+    /// Returns whether to open the old folder of a log that has moved. Without the new folder, the latest records are missing, and
+    /// the replica counts as lost. The only replica of a partition stays offline instead while the new folder may return.
+    fn check_replaced(
+        &self,
+        old: &FoundFolder,
+        current: &[FoundFolder],
+        catalogue: &dyn Catalogue,
+        report: &mut LoadReport,
+    ) -> bool {
+        let is_broken = self.is_broken(&old.topic, old.partition);
+        let is_new =
+            |new: &FoundFolder| new.topic == old.topic && new.partition == old.partition && new.dir.is_online();
+        let is_outdated = is_broken || !current.iter().any(is_new);
+        let may_return = is_broken || self.has_offline_dir();
+        if is_outdated && may_return && !catalogue.is_replicated(&old.topic, old.partition) {
+            return false;
+        }
+        let id = catalogue.topic_id(&old.topic, old.partition, None);
+        let lost = id.filter(|_| is_outdated).map(|id| (id, old.partition));
+        // `lost_folders` reads the list of losses, so the folder's own mark is not needed after that.
+        let mark = old.dir.path().join(&old.name).join(folder::REPLACED);
+        if let Err(error) = losses::add(old.dir.path(), lost).and_then(|_| remove_if_there(&mark)) {
+            report.warnings.push(format!("{}: {error}", mark.display()));
+            report.doubtful.extend(lost);
+        }
+        true
     }
 
     /// Partitions that had records in this dir when the last process ended, but whose folder is missing. They are
@@ -505,11 +508,15 @@ impl LogDirs {
             replicated: !found.is_future && catalogue.is_replicated(&found.topic, found.partition),
             extent_at_stop: found.extent_at_stop(&key, topic_id),
             is_own: found.dir.last_stop.known_here,
+            cleaned_to: found
+                .checkpoints
+                .cleaned
+                .get(&key)
+                .copied()
+                .filter(|_| !found.is_future),
             now,
         };
         let (log, report) = Log::open(place, settings, &how)?;
-        let cleaned_to = found.checkpoints.cleaned.get(&key).copied();
-        log.set_cleaned_to(cleaned_to.filter(|_| !found.is_future));
         Ok(Opened::Log(Box::new(log), report))
     }
 }

@@ -53,6 +53,8 @@ pub struct OpenHow {
     /// Whether Ottla has used the log dir before. Unlike Kafka, it writes empty transaction indexes, too, so a missing
     /// one was lost.
     pub is_own: bool,
+    /// How far the log was compacted, according to the cleaner's checkpoint.
+    pub cleaned_to: Option<Offset>,
     pub now: Timestamp,
 }
 
@@ -143,6 +145,7 @@ impl Log {
         } else if has_power_failure {
             log.recall_power_failure()?;
         }
+        log.set_cleaned_to(how.cleaned_to);
         log.writer().spares.files = spares;
         log.has_lost_records.store(has_lost_records, Ordering::Release);
         log.missing_until.store(missing_until, Ordering::Relaxed);
@@ -182,6 +185,11 @@ struct Opening<'a> {
 impl Opening<'_> {
     fn warn(&mut self, message: String) {
         self.report.warnings.push(message);
+    }
+
+    /// Whether compaction may have left gaps in the log, even if it has been turned off since.
+    fn was_compacted(&self) -> bool {
+        self.settings.batches.compacted || self.listed.is_some() || self.how.cleaned_to.is_some()
     }
 
     fn note_strange(&mut self, inventory: &Inventory) {
@@ -541,9 +549,8 @@ impl Opening<'_> {
         until: Offset,
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<(Producers, Offset)> {
-        let was_compacted = self.settings.batches.compacted || self.listed.is_some();
         // Compaction never goes beyond the recovery point.
-        let oldest = oldest_snapshot(segments, until.max(self.how.recovery_point), was_compacted);
+        let oldest = oldest_snapshot(segments, until.max(self.how.recovery_point), self.was_compacted());
         self.load_since(oldest, segments, until, snapshots)
     }
 
@@ -574,7 +581,7 @@ impl Opening<'_> {
             recovery_point,
             log_start: self.how.log_start,
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
-            is_dense: self.how.is_own && !self.settings.batches.compacted && self.listed.is_none(),
+            is_dense: self.how.is_own && !self.was_compacted(),
             lost_power: self.how.lost_power(),
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;

@@ -169,6 +169,8 @@ pub(crate) struct Writer {
     /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
+    /// The base offset of the latest segment that this process began after a gap.
+    pub last_gap: Option<Offset>,
     pub spares: Spares,
 }
 
@@ -275,6 +277,7 @@ impl Log {
             set_aside: Vec::new(),
             folder_changed: true,
             flushing_to: from.recovery_point,
+            last_gap: None,
             spares: Spares::default(),
         };
         let dir = place.kept.as_ref().and_then(|kept| kept.dir.upgrade());

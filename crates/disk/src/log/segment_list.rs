@@ -3,8 +3,8 @@
 //! In other logs, a missing segment leaves a gap between the offsets. In a compacted log such gaps are normal. The list
 //! is written before the recovery point passes a new segment, and before compaction removes or empties one. So it may also name
 //! segments that are gone for a good reason, but only below the log start offset or from the recovery point on.
+//! A log that is not compacted any more gets a list if it copies gaps from its leader.
 
-use crate::log::replica::Log;
 use crate::storage::folder::{Folder, SEGMENTS};
 use crate::storage::replace::{read_if_small, remove_if_there, replace};
 use crate::storage::segment::Segment;
@@ -58,15 +58,4 @@ pub(super) fn write(folder: &Folder, list: &SegmentList) -> io::Result<()> {
         .map(|(base, is_empty)| format!("{base}{}\n", if *is_empty { EMPTY } else { "" }));
     let text: String = lines.chain([END.into()]).collect();
     replace(&path, text.as_bytes(), true)
-}
-
-impl Log {
-    /// Writes the list if this log is compacted. The caller holds the lock `flushing`, so that an older list cannot
-    /// replace a newer one.
-    pub(super) fn list_segments(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
-        if self.settings().batches.compacted {
-            write(&self.folder, &of(segments))?;
-        }
-        Ok(())
-    }
 }

@@ -238,6 +238,7 @@ fn open_log(
         replicated: false,
         extent_at_stop: None,
         is_own: false,
+        cleaned_to: None,
         now,
     };
     let (log, report) = Log::open(place, Arc::new(settings.for_log()), &how)?;

@@ -83,6 +83,19 @@ impl Broker {
         log.advance_high_watermark(log.end_offset());
     }
 
+    /// Appends records at the offsets 0, 10, … 190, like a follower of a log that was once compacted.
+    fn fill_with_gaps(&self) -> Arc<Log> {
+        let log = self.dirs.get("t", 0).unwrap();
+        for offset in (0..200).step_by(10) {
+            let mut bytes = batch(&[NOW], 100).to_vec();
+            bytes[..8].copy_from_slice(&i64::to_be_bytes(offset));
+            bytes[12..16].fill(0);
+            log.append_as_follower(&bytes.into(), 0, NOW).unwrap();
+        }
+        log.advance_high_watermark(log.end_offset());
+        log
+    }
+
     /// The only log that is being moved.
     pub fn moving(&self) -> Move {
         self.dirs.moves().pop().unwrap()
@@ -348,14 +361,7 @@ fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_comp
     }
     broker.dirs.dirs().iter().for_each(|dir| dir.begin(Uuid::ONE).unwrap());
     broker.create(0);
-    let before = broker.dirs.get("t", 0).unwrap();
-    for offset in (0..200).step_by(10) {
-        let mut bytes = batch(&[NOW], 100).to_vec();
-        bytes[..8].copy_from_slice(&i64::to_be_bytes(offset));
-        bytes[12..16].fill(0);
-        before.append_as_follower(&bytes.into(), 0, NOW).unwrap();
-    }
-    before.advance_high_watermark(before.end_offset());
+    let before = broker.fill_with_gaps();
     before.flush_for_good(before.end_offset(), NOW).unwrap();
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     broker.copy();
@@ -364,6 +370,47 @@ fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_comp
     drop(before);
     let (broker, report) = broker.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 196, "{report:?}");
+}
+
+#[test]
+fn gaps_of_an_earlier_compaction_do_not_end_a_log_whose_recovery_point_is_behind() {
+    for by_kafka in [false, true] {
+        let broker = Broker::start();
+        broker.dirs.begin(Uuid::ONE);
+        broker.create(0);
+        let log = broker.fill_with_gaps();
+        if by_kafka {
+            std::fs::write(broker.path("one/cleaner-offset-checkpoint"), "0\n1\nt 0 150\n").unwrap();
+        } else {
+            log.flush(log.end_offset(), NOW).unwrap();
+        }
+        drop(log);
+        // The file does not exist if the file system does not show when it was mounted.
+        let _ = std::fs::remove_file(broker.path("one/.ottla_extents"));
+        let (broker, _) = broker.restart(false);
+        assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 191, "{by_kafka}");
+    }
+}
+
+#[test]
+fn the_old_folder_of_a_moved_log_is_not_used_while_the_new_one_cannot_be_opened() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.fill(0, 3);
+    let obstacle = broker.path("two/t-0/.ottla_doubtful");
+    std::fs::create_dir(&obstacle).unwrap();
+    let mut broker = broker;
+    for is_clean in [false, true] {
+        broker = broker.restart(is_clean).0;
+        assert!(broker.dirs.get("t", 0).is_none());
+    }
+    std::fs::remove_dir(obstacle).unwrap();
+    let (broker, _) = broker.restart(true);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 6);
 }
 
 #[test]

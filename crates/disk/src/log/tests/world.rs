@@ -169,6 +169,7 @@ impl World {
             replicated: known.replicated,
             extent_at_stop: known.extent_at_stop,
             is_own: true,
+            cleaned_to: None,
             now: self.now,
         };
         let (log, report) = Log::open(place(&self.folder), Arc::new(self.settings.clone()), &how).unwrap();
