@@ -37,6 +37,9 @@ pub const ALL: &[Story] = &[
     story("damaged-coordinator-may-write-alone", CLUSTER, |stage| {
         Box::pin(damaged_coordinator_may_write_alone(stage))
     }),
+    story("damage-just-before-the-followers-end", CLUSTER, |stage| {
+        Box::pin(damage_just_before_the_followers_end(stage))
+    }),
     story("transaction-left-alone", CLUSTER, |stage| {
         Box::pin(transaction_left_alone(stage))
     }),
@@ -150,6 +153,45 @@ async fn damaged_coordinator_may_write_alone(stage: &Stage) {
     sleep(Duration::from_secs(15)).await;
     stage.cluster.start(1);
     stage.cluster.start(2);
+    stage.expect_commit(1).await;
+}
+
+/// The followers are behind, and the leader has to pass a broken header to find the batch that they fetch.
+async fn damage_just_before_the_followers_end(stage: &Stage) {
+    let commit_others = async || {
+        for group in ["a", "b", "c", "d"] {
+            let (group, history) = (group.into(), stage.history.clone());
+            Committer { group, history }.commit_often(1).await;
+        }
+    };
+    stage.commit(1).await;
+    for (key, value) in [
+        ("min.insync.replicas", "1"),
+        ("min.compaction.lag.ms", "600000"),
+        ("index.interval.bytes", "4096"),
+        ("segment.ms", "20000"),
+    ] {
+        set_config(TOPIC, "__consumer_offsets", key, value).await;
+    }
+    stage.let_lead(3).await;
+    commit_others().await;
+    stage.cluster.stop(1).await;
+    stage.cluster.stop(2).await;
+    commit_others().await;
+    // The next commits begin a new segment, so the start does not read the first one.
+    sleep(Duration::from_secs(21)).await;
+    commit_others().await;
+    stage.cluster.stop(3).await;
+    for index in [0, 1] {
+        let name = format!("__consumer_offsets-{index}/00000000000000000000.log");
+        let path = stage.cluster.folder(3).join(name);
+        let mut bytes = std::fs::read(&path).expect("the first segment");
+        bytes[..30].fill(0);
+        std::fs::write(path, bytes).expect("the folder of a node that does not run");
+    }
+    for broker in [3, 2, 1] {
+        stage.cluster.start(broker);
+    }
     stage.expect_commit(1).await;
 }
 

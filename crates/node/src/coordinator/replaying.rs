@@ -103,10 +103,9 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             }
         }
         if next == before {
-            check_only_copy(partition, before)?;
             // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this
             // partition.
-            next = log.fence(before).map_err(|error| error.to_string())?;
+            next = skip_damage(partition, &log, before)?;
             if next <= before {
                 return Err(format!("no batch at offset {before}"));
             }
@@ -123,20 +122,24 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     Ok(())
 }
 
-/// Fails if another replica may have the records that are damaged at this offset.
-fn check_only_copy(partition: &Partition, offset: Offset) -> Result<(), String> {
-    let consequence = if partition.step_aside(offset).map_err(|error| error.to_string())? {
-        "another replica has to lead".into()
-    } else if !partition.has_enough_in_sync() || partition.expects_followers() {
+/// The offset after the damage at this one. Fails if another replica may have these records.
+fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offset, String> {
+    let failure = |consequence: &str| format!("its log is damaged at offset {offset}, so {consequence}");
+    if partition.step_aside(offset).map_err(|error| error.to_string())? || !partition.role().leads {
+        return Err(failure("another replica has to lead"));
+    }
+    // Fenced off before the wait, because a follower's fetch of later records may have to pass the damage.
+    let next = log.fence(offset).map_err(|error| error.to_string())?;
+    let consequence = if !partition.has_enough_in_sync() || partition.expects_followers() {
         "it waits for the other replicas".into()
     } else if let Some(broker) = partition.awaited_follower() {
         format!(
             "it waits for broker {broker}. To give these records up, set unclean.leader.election.enable=true for the topic"
         )
     } else {
-        return Ok(());
+        return Ok(next);
     };
-    Err(format!("its log is damaged at offset {offset}, so {consequence}"))
+    Err(failure(&consequence))
 }
 
 /// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is aborted by

@@ -68,8 +68,8 @@ struct Follower {
     caught_up: Option<Uptime>,
     /// Whether a reassignment is adding it.
     is_being_added: bool,
-    /// When it has fetched for the first time in this leader epoch.
-    first_fetch: Option<Uptime>,
+    /// The highest offset that it has asked for while no follower was in sync, and when it first did.
+    progress: Option<(Offset, Uptime)>,
     last_fetch: Option<LastFetch>,
 }
 
@@ -174,7 +174,7 @@ impl Leader {
                 // A replica that is in sync gets the full `replica.lag.time.max.ms` to catch up with the new leader.
                 caught_up: self.isr.contains(&id).then_some(now),
                 is_being_added: false,
-                first_fetch: None,
+                progress: None,
                 last_fetch: None,
             });
         }
@@ -202,8 +202,12 @@ impl Leader {
     /// Whether a follower may fetch from this offset now.
     pub(crate) fn admits(&mut self, id: NodeId, offset: Offset, longest_lag_ms: i64, now: impl Fn() -> Uptime) -> bool {
         // Noted here, because a fetch that meets damage does not get as far as `fetched`.
-        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
-            follower.first_fetch.get_or_insert_with(&now);
+        let reached = if offset <= self.own_end { offset } else { 0 };
+        if !self.has_followers_in_sync()
+            && let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id)
+            && follower.progress.is_none_or(|(furthest, _)| reached > furthest)
+        {
+            follower.progress = Some((reached, now()));
         }
         let Some(floor) = &mut self.floor else { return true };
         let now = now();
@@ -224,9 +228,9 @@ impl Leader {
         now - since < longest_lag_ms
     }
 
-    /// The followers that have had less than this time to join the ISR since their first fetch, or have not fetched at all.
+    /// The followers that may still join the ISR: they have made progress within this time, or have not fetched at all.
     pub(crate) fn late_followers(&self, longest_lag_ms: i64, now: Uptime) -> impl Iterator<Item = NodeId> {
-        let is_late = move |follower: &&Follower| follower.first_fetch.is_none_or(|first| now - first < longest_lag_ms);
+        let is_late = move |follower: &&Follower| follower.progress.is_none_or(|(_, at)| now - at < longest_lag_ms);
         self.followers.iter().filter(is_late).map(|follower| follower.id)
     }
 

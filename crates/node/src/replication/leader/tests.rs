@@ -243,3 +243,17 @@ fn a_replica_that_is_being_added_must_be_close_to_the_end_if_the_high_watermark_
         assert!(!world.leader.is_too_new(2, TERMS, world.now));
     }
 }
+
+#[test]
+fn a_follower_may_still_join_as_long_as_it_makes_progress() {
+    let World {
+        mut leader, mut now, ..
+    } = World::new(&[1]);
+    for offset in [Offset::MAX, 10, 20, 30] {
+        now = now + LAG / 2;
+        leader.admits(2, offset, LAG, || now);
+        leader.admits(3, 10, LAG, || now);
+    }
+    assert_eq!(Vec::from_iter(leader.late_followers(LAG, now)), [2]);
+    assert_eq!(leader.late_followers(LAG, now + LAG).count(), 0);
+}
