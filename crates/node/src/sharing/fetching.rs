@@ -7,7 +7,7 @@ use crate::replication::waiting::Waiters;
 use crate::sharing::{Lease, Sharing, TopicPartition};
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_base::types::Offset;
 use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
 use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_schema::file_range::FileRange;
@@ -148,7 +148,7 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     if lease.replica.is_stuck_at_damage(&log, wanted.start, range) {
         return Err(failed(ReadError::Corrupt).into());
     }
-    let spans = spans(&log, &slice, &headers, limits.settings.reads_committed)?;
+    let spans = spans(&log, &slice, &headers, limits.settings.reads_committed).map_err(failed)?;
     // If this broker became a follower meanwhile, its log may have other records now.
     lease.check_leadership()?;
     let acquired = lease.change(|state| state.acquire(wanted.start, &spans, &limits.records, &limits.settings))?;
@@ -199,13 +199,12 @@ fn spans(
     slice: &LogSlice,
     headers: &[(u64, BatchHeader)],
     hides_aborted: bool,
-) -> Result<Vec<BatchSpan>, ErrorCode> {
+) -> Result<Vec<BatchSpan>, ReadError> {
     let aborted = if hides_aborted {
-        log.aborted_in(slice, slice.first_offset)
+        log.aborted_in(slice, slice.first_offset)?
     } else {
-        Ok(Vec::new())
+        Vec::new()
     };
-    let aborted = aborted.map_err(|_| ErrorCode::KafkaStorageError)?;
     let spans = headers.iter().map(|(_, header)| {
         let mut own = aborted
             .iter()
