@@ -110,6 +110,11 @@ pub fn decompress(codec: Codec, bytes: &[u8], limit: usize) -> io::Result<Vec<u8
     Ok(out)
 }
 
+/// How many bytes are certain to fit into `limit` after compression, which makes random data a little larger.
+pub fn room_before_compression(limit: usize) -> usize {
+    (limit - limit / 128).saturating_sub(64)
+}
+
 /// Compresses data that is completely in memory. `Packer` does it piece by piece.
 pub fn compress(how: Compression, bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut packer = Packer::new(how)?;
@@ -411,6 +416,18 @@ mod tests {
     use super::*;
 
     const ALL: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
+
+    #[test]
+    fn no_codec_makes_random_data_outgrow_the_room_that_is_left_for_it() {
+        let noise = |index: usize| std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), index) as u8;
+        for limit in [100, 5_000, 200_000] {
+            let plain: Vec<u8> = (0..room_before_compression(limit)).map(noise).collect();
+            for codec in ALL {
+                let packed = compress(Compression::of(codec), &plain).unwrap();
+                assert!(packed.len() <= limit, "{codec:?} {limit}");
+            }
+        }
+    }
 
     #[test]
     fn every_codec_reads_what_it_wrote() {

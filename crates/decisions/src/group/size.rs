@@ -4,6 +4,7 @@ use crate::group::records::Record;
 use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_base::machine::Written;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::{Codec, room_before_compression};
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 
@@ -68,7 +69,15 @@ fn unsigned_varint(value: usize) -> usize {
 
 /// Maximum number of bytes that the records of one command may take.
 pub fn most(world: &CoordinatorInputs) -> usize {
-    world.largest_batch(TOPIC).saturating_sub(HEADER)
+    let limit = world.largest_batch(TOPIC).saturating_sub(HEADER);
+    let of_topic = world.image.topic_value(TOPIC, "compression.type");
+    let is_compressed = offsets_compression(&world.config).codec != Codec::None
+        || of_topic.is_some_and(|name| !["producer", "uncompressed"].contains(&name));
+    if is_compressed {
+        room_before_compression(limit)
+    } else {
+        limit
+    }
 }
 
 /// Whether these records fit into one batch once they are compressed. Some room is left for small records that follow them.
