@@ -743,6 +743,14 @@ impl Log {
         })
     }
 
+    /// Takes the log offline if a write has failed because of the whole disk. A disk that is only read would never fail otherwise.
+    pub fn check_disk_error(&self, error: &io::Error) {
+        if limits::is_of_disk(error) {
+            // The caller reports the error.
+            let _ = self.guarded::<()>(Err(io::Error::new(error.kind(), error.to_string())));
+        }
+    }
+
     /// Makes the next start check for losses: after a write error the disk may lack records that the page cache still
     /// holds.
     pub(crate) fn may_have_lost_records(&self) {

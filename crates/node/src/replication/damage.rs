@@ -48,7 +48,8 @@ impl Partition {
         if !self.has_followers_in_sync() || !self.brokers.can_report_log_dirs() {
             return Ok(false);
         }
-        if self.log().doubt_around(damaged)? {
+        let log = self.log();
+        if log.doubt_around(damaged).inspect_err(|error| log.check_disk_error(error))? {
             warn!(
                 "{}-{} is damaged at offset {damaged}, so another replica has to lead",
                 self.topic, self.index
@@ -61,6 +62,11 @@ impl Partition {
     /// The error code for a read that has failed. After damage, this replica steps aside if it can. If that fails, the next
     /// such read tries again.
     pub(crate) fn read_failed(&self, error: ReadError, offset: Offset) -> ErrorCode {
+        if let ReadError::Io(error) = &error
+            && error.kind() == io::ErrorKind::ReadOnlyFilesystem
+        {
+            self.log().check_disk_error(error);
+        }
         let steps_aside = || may_take_long(|| self.step_aside(offset)).unwrap_or(false);
         if error.is_damage() && holds(Rule::LeaveDamagedLogs) && steps_aside() {
             ErrorCode::NotLeaderOrFollower
@@ -165,6 +171,8 @@ mod tests {
     use ottla_disk::log::LogLocation;
 
     const EIO: i32 = 5;
+    #[cfg(target_os = "linux")]
+    const EROFS: i32 = 30;
     const EMFILE: i32 = 24;
 
     fn partition() -> (Scratch, Partition) {
@@ -231,6 +239,18 @@ mod tests {
         assert!(partition.log_for_clients().is_ok());
         partition.log().doubt_end();
         assert!(partition.log_for_clients().is_err());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_log_goes_offline_if_a_read_fails_and_its_disk_takes_no_writes() {
+        for errno in [EIO, EROFS] {
+            let (_folder, partition) = partition();
+            partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2]));
+            std::os::unix::fs::symlink("/dev/full", partition.log().path().join(".ottla_doubtful.tmp")).unwrap();
+            partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
+            assert!(partition.log().flush(0, 0).is_err(), "{errno}");
+        }
     }
 
     #[test]

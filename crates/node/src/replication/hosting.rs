@@ -532,7 +532,7 @@ impl Hosting {
             return false;
         };
         if !partition.replicas.contains(&self.node_id) {
-            if self.replicas.has(topic.id, index) {
+            if self.replicas.knows(topic.id, index) {
                 self.drop_replica(topic, index, now);
             }
             return false;

@@ -97,6 +97,11 @@ impl Replicas {
         matches!(held.get(&(topic_id, index)), Some(Held::Here(_) | Held::Planned(_)))
     }
 
+    /// Like `has`, but an offline replica counts, too.
+    pub fn knows(&self, topic_id: Uuid, index: PartitionId) -> bool {
+        self.held().contains_key(&(topic_id, index))
+    }
+
     /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
     fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
         match self.held().get(&key) {

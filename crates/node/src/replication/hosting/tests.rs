@@ -461,3 +461,22 @@ async fn a_replica_with_no_log_dir_on_record_lacks_records_only_if_a_dir_is_gone
         assert_eq!(broker.placed().await, [told]);
     }
 }
+
+#[tokio::test]
+async fn a_replica_of_a_failed_dir_is_created_anew_if_it_is_reassigned_away_and_back() {
+    let folder = Scratch::make().unwrap();
+    let Broker { hosting } = beside_offline_dir(&folder, replicated(0, TWO, vec![OTHER]));
+    assert!(hosting.replicas.get(TOPIC, 0).is_none());
+    let back = replicated(0, ONE, vec![OTHER]);
+    let away = PartitionRecord {
+        replicas: vec![OTHER],
+        directories: vec![ONE],
+        ..back.clone()
+    };
+    let config = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
+    for partition in [away, back] {
+        let (image, changes) = cluster_of(&[partition]);
+        hosting.apply(&image, &changes, &config, 0);
+    }
+    assert!(hosting.replicas.get(TOPIC, 0).is_some());
+}
