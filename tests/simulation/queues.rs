@@ -9,6 +9,7 @@ use crate::configs::{self, set_config};
 use crate::history::History;
 use crate::readers::{read_all, values};
 use crate::topics::{LATEST, NUMBERS, PARTS, Partition, Topic};
+use ottla_base::record::batch::batches;
 use ottla_base::system::Instant;
 use ottla_base::system::simulated::chance;
 use ottla_base::types::Uuid;
@@ -16,6 +17,7 @@ use ottla_schema::share_fetch_request::{AcknowledgementBatch, FetchPartition, Fe
 use ottla_schema::share_fetch_response::{PartitionData, ShareFetchResponse};
 use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_schema::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_schema::writer::Records;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -73,6 +75,8 @@ struct Outcome {
     count: i16,
     kind: i8,
     delivered: Instant,
+    /// Whether the consumer could not read the record. Like Java's, it then rejects it.
+    is_damaged: bool,
 }
 
 /// A share session for one partition. It ends with its connection.
@@ -166,7 +170,7 @@ impl Queue {
         let (partition, broker, sent, before) = (session.partition, session.broker, Instant::now(), losses());
         for outcome in outcomes {
             self.check(partition, outcome.offset, |record, _| {
-                record.may_be_done |= outcome.kind != RELEASE;
+                record.may_be_done |= outcome.kind != RELEASE && !outcome.is_damaged;
                 None
             });
         }
@@ -194,7 +198,7 @@ impl Queue {
                 if let Some(value) = values.get(&offset).filter(|_| before == losses()) {
                     self.history.read(partition, offset, value);
                 }
-                next.push(Outcome::choose(offset, count));
+                next.push(Outcome::choose(offset, count, has_wrong_checksum(&data, offset)));
             }
         }
         (code == 0).then_some(next)
@@ -254,8 +258,9 @@ impl Deliveries {
 }
 
 impl Outcome {
-    fn choose(offset: i64, count: i16) -> Outcome {
+    fn choose(offset: i64, count: i16, is_damaged: bool) -> Outcome {
         let kind = match chance::below(10) {
+            _ if is_damaged => REJECT,
             _ if offset % POISON == 0 => RELEASE,
             0 | 1 => RELEASE,
             2 => REJECT,
@@ -266,8 +271,17 @@ impl Outcome {
             count,
             kind,
             delivered: Instant::now(),
+            is_damaged,
         }
     }
+}
+
+fn has_wrong_checksum(data: &PartitionData, offset: i64) -> bool {
+    let Some(Records::Bytes(bytes)) = &data.records else {
+        return false;
+    };
+    let batch = batches(bytes).find(|batch| batch.header.last_offset() >= offset);
+    batch.is_some_and(|batch| !batch.is_intact())
 }
 
 impl Session {

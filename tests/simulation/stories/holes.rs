@@ -5,6 +5,7 @@ use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{BROKER, TOPIC, set_config};
 use crate::damage::{Damage, flip_bit, flip_second_offset, halve, nth_segment, take_copy};
+use crate::queues::{self, Queue};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::replicas::end_of;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
@@ -15,6 +16,7 @@ use ottla_base::system::simulated::{disk, net};
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
@@ -50,6 +52,12 @@ pub const ALL: &[Story] = &[
     }),
     story("leader-gets-flipped-offset", CLUSTER, |stage| {
         Box::pin(leader_gets_flipped_offset(stage))
+    }),
+    story("share-group-meets-flipped-bit", CLUSTER, |stage| {
+        Box::pin(share_group_meets_damage(stage, flip_bit))
+    }),
+    story("share-group-meets-flipped-offset", CLUSTER, |stage| {
+        Box::pin(share_group_meets_damage(stage, flip_second_offset))
     }),
     story("deletion-beyond-hole", CLUSTER, |stage| {
         Box::pin(deletion_beyond_hole(stage))
@@ -163,6 +171,22 @@ async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<(
     }
     stage.let_lead(3).await;
     stage.judge(partition).await;
+}
+
+/// A share group never returns to records that it has passed, so it must not pass those that only the leader has damaged.
+async fn share_group_meets_damage(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
+    let (partition, queue) = (NUMBERS.partition(0), Queue::new(stage.history.clone()));
+    queues::configure().await;
+    let (stop, stopping) = watch::channel(false);
+    tokio::spawn(queue.clone().stay_member(stopping));
+    sleep(Duration::from_secs(5)).await;
+    stage.let_lead(3).await;
+    stage.write(partition, 8).await;
+    damage(stage, (3, partition), 0, how);
+    if timeout(2 * PATIENCE, queue.drain(partition)).await.is_err() {
+        stage.history.wrong("the share group never gets past the damage");
+    }
+    stop.send_replace(true);
 }
 
 /// A follower copies a batch whose base offset is far too high. It must not take the records after it for a gap.

@@ -13,6 +13,7 @@ use ottla_base::types::{ErrorCode, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError};
 use ottla_schema::file_range::FileRange;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -49,7 +50,10 @@ impl Partition {
             return Ok(false);
         }
         let log = self.log();
-        if log.doubt_around(damaged).inspect_err(|error| log.check_disk_error(error))? {
+        if log
+            .doubt_around(damaged)
+            .inspect_err(|error| log.check_disk_error(error))?
+        {
             warn!(
                 "{}-{} is damaged at offset {damaged}, so another replica has to lead",
                 self.topic, self.index
@@ -82,6 +86,22 @@ impl Partition {
             && self.has_followers_in_sync()
             && self.brokers.may_check(range.length)
             && may_take_long(|| is_unreadable(range) || is_damaged(log, offset, range.length))
+    }
+
+    /// Fails if a batch with these offsets is damaged, and another replica can take over.
+    pub(crate) fn verify(&self, offsets: Range<Offset>) -> Result<(), ErrorCode> {
+        let log = self.log();
+        let find_damage = || {
+            let slice = log.read(offsets.start, MOST_CHECKED, true, Offset::MAX).ok()?;
+            let headers = slice.headers_before(offsets.end).ok()?;
+            let bytes: usize = headers.iter().filter_map(|(_, header)| header.size()).sum();
+            is_damaged(&log, offsets.start, bytes.try_into().ok()?).then_some(ReadError::Corrupt)
+        };
+        let damage = self
+            .has_followers_in_sync()
+            .then(|| may_take_long(find_damage))
+            .flatten();
+        damage.map_or(Ok(()), |error| Err(self.read_failed(error, offsets.start)))
     }
 
     /// Whether this broker leads, and complete replicas may still join the ISR.

@@ -140,11 +140,11 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
         Err(ReadError::OutOfRange { .. }) => return Ok(Attempt::Nothing),
         Err(error) => return Err(failed(error).into()),
     };
-    let headers = slice.headers_before(wanted.end).map_err(failed)?;
+    let headers = checked_headers(&log, &slice, wanted.end).map_err(failed)?;
     let Some(range) = slice.range.as_ref().filter(|_| !headers.is_empty()) else {
         return Ok(Attempt::Nothing);
     };
-    // A consumer releases a batch with a wrong checksum, until it has been delivered too often.
+    // Some consumers release a batch with a wrong checksum, until it has been delivered too often.
     if lease.replica.is_stuck_at_damage(&log, wanted.start, range) {
         return Err(failed(ReadError::Corrupt).into());
     }
@@ -158,6 +158,28 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     };
     let batches = covering(range, &headers, first.offsets.start..last.offsets.end);
     Ok(Attempt::Delivered(Delivery { acquired, batches }))
+}
+
+/// The headers of the batches that begin below `end`. No checksum covers a base offset, and the group would skip all records up
+/// to a wrong one.
+fn checked_headers(log: &Log, slice: &LogSlice, end: Offset) -> Result<Vec<(u64, BatchHeader)>, ReadError> {
+    let mut headers = slice.headers_before(end)?;
+    if headers
+        .first()
+        .is_some_and(|(_, first)| first.base_offset != slice.first_offset)
+    {
+        return Err(ReadError::Corrupt);
+    }
+    // Each batch but the last is confirmed by the next one. A read checks the batch with which it begins.
+    if let [.., (_, before), (_, last)] = headers[..]
+        && last.base_offset > before.next_offset()
+    {
+        let next = log.read(before.next_offset(), 0, false, Offset::MAX);
+        if !next.is_ok_and(|next| next.first_offset == last.base_offset) {
+            headers.pop();
+        }
+    }
+    Ok(headers)
 }
 
 fn wanted(lease: &Lease, limits: &FetchLimits<'_>) -> Result<Option<Range<Offset>>, ShareError> {

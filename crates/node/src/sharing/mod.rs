@@ -121,6 +121,14 @@ impl Sharing {
             return Err(ErrorCode::UnknownTopicOrPartition.into());
         };
         partition.check_leadership()?;
+        // Java's consumer rejects a batch with a wrong checksum. Another replica may have it intact.
+        let mut rejected = acknowledgements
+            .iter()
+            .filter(|one| one.kind == AcknowledgeType::Reject);
+        if let Some(first) = rejected.next() {
+            let last = rejected.next_back().unwrap_or(first);
+            partition.replica.verify(first.offsets.start..last.offsets.end)?;
+        }
         let now = self.host.clock.uptime();
         let applied = partition.change(|state| state.acknowledge(member, acknowledgements, now, settings))?;
         // A share partition that is still loading has handed out no records.
