@@ -54,7 +54,7 @@ pub struct Dir {
     path: PathBuf,
     /// `None` if the dir is not formatted or cannot be read.
     meta: Option<MetaProperties>,
-    /// The locked `.lock` file. `None` once the dir is offline or closed.
+    /// The locked `.lock` file. `None` if the dir could not be opened, or was closed.
     lock: Mutex<Option<File>>,
     offline: AtomicBool,
     why_unusable: Option<String>,

@@ -92,6 +92,10 @@ impl Log {
             drop(writer);
             let segments = self.segments();
             let mut flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
+            // A file that could not be opened has lost nothing.
+            if flushed.as_ref().is_err_and(|error| !limits::is_out_of_files(error)) {
+                self.may_have_lost_records();
+            }
             if folder_changed {
                 if needs_list {
                     // Written under the lock `flushing`, so that an older list cannot replace a newer one.
@@ -101,10 +105,6 @@ impl Log {
             }
             if let Err(error) = flushed {
                 self.writer().folder_changed |= folder_changed;
-                // A file that could not be opened has lost nothing.
-                if !limits::is_out_of_files(&error) {
-                    self.may_have_lost_records();
-                }
                 return Err(error);
             }
             let writer = self.writer();

@@ -7,13 +7,14 @@ use crate::log::inventory::Inventory;
 use crate::log::keeping::{NOT_OPENED, short_id, stop_key};
 use crate::log::losses;
 use crate::log::open::{OpenHow, OpenReport};
+use crate::log::read::ReadError;
 use crate::log::replica::Log;
 use crate::log::settings::LogSettings;
-use crate::log::start;
 use crate::log::table::Broken;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::folder::Folder;
 use crate::storage::replace::remove_if_there;
+use crate::storage::segment::Segment;
 use crate::storage::{checkpoint, folder, limits, partition_metadata};
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -378,7 +379,7 @@ impl LogDirs {
                     report
                         .warnings
                         .extend(given_up.err().map(|rejection| rejection.message));
-                } else if let Some(loser) = self.adopt(hosted, &mut report) {
+                } else if let Some(loser) = self.adopt(hosted, &mut report, now) {
                     let name = loser.log.path().display().to_string();
                     report.warnings.push(format!(
                         "{name} is there twice; the more recent log stays, and this one is set aside"
@@ -414,11 +415,15 @@ impl LogDirs {
     /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
     /// partition. The one whose complete part ends in the later leader epoch stays, or else the longer one. The other
     /// one is returned.
-    fn adopt(&self, hosted: Hosted, report: &mut LoadReport) -> Option<Hosted> {
+    fn adopt(&self, hosted: Hosted, report: &mut LoadReport, now: Timestamp) -> Option<Hosted> {
         let other = self.table_mut().logs.insert(hosted.clone())?;
         let complete = |log: &Log| report.complete.get(&*log.path()).cloned().unwrap_or_default();
         let rank = |log: &Log, rival: &Log| {
-            let Range { start, end } = complete(log);
+            let Range { start, mut end } = complete(log);
+            // Until a copy is flushed, the gaps that compaction has left in it look like losses.
+            if end < log.end_offset() && shares_all_gaps(log, rival) {
+                end = log.end_offset();
+            }
             // A power failure may have taken the first segments of a copy that was never flushed.
             let has_beginning = log.recovery_point() > 0 || log.log_start() <= start.max(rival.log_start());
             // If all records were deleted, the only epoch begins at the end.
@@ -432,11 +437,15 @@ impl LogDirs {
         // Only the loser may know of a DeleteRecords. With another epoch there, these are not the same records.
         let deleted_below = complete(&loser.log).start;
         let has_same_records = winner.log.epoch_at(deleted_below) == loser.log.epoch_at(deleted_below);
-        if deleted_below > winner.log.log_start() && has_same_records {
+        if has_same_records {
             let advanced = winner.log.advance_log_start(deleted_below);
-            let kept = advanced.and_then(|()| winner.log.guarded(start::flush(&winner.log.folder)));
-            report.warnings.extend(kept.err().map(|rejection| rejection.message));
+            report
+                .warnings
+                .extend(advanced.err().map(|rejection| rejection.message));
         }
+        // Until now, only the loser may have had these records on a disk.
+        let flushed = winner.flush_as_replacement(now);
+        report.warnings.extend(flushed.err().map(|rejection| rejection.message));
         self.table_mut().logs.insert(winner);
         Some(loser)
     }
@@ -519,6 +528,19 @@ impl LogDirs {
         let (log, report) = Log::open(place, settings, &how)?;
         Ok(Opened::Log(Box::new(log), report))
     }
+}
+
+/// Whether `log` has no damage, and `rival` has no record in the gaps between its segments.
+fn shares_all_gaps(log: &Log, rival: &Log) -> bool {
+    let segments = log.segments();
+    let is_shared = |(closed, next): (&Arc<Segment>, &Arc<Segment>)| {
+        let Ok(last) = closed.last_batch() else { return false };
+        let end = last.map_or(closed.base_offset, |last| last.next_offset());
+        let found = rival.read(end.max(rival.log_start()), 1, true, next.base_offset);
+        matches!(found, Err(ReadError::OutOfRange { .. })) || found.is_ok_and(|found| found.is_empty())
+    };
+    segments.iter().all(|segment| segment.damage().is_empty())
+        && segments.iter().zip(segments.iter().skip(1)).all(is_shared)
 }
 
 /// Reads a checkpoint that is written at a clean shutdown. Empty if the last stop was not clean, or if it was a

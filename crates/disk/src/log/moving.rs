@@ -234,10 +234,7 @@ impl LogDirs {
     /// Flushes the new log, then deletes the old one.
     pub fn finish_move(&self, moving: &Move, now: Timestamp) -> Result<(), Rejection> {
         let copy = &moving.copy;
-        // Above the stored recovery point, the gaps of a compacted log would count as losses, and the old log would be used.
-        copy.log.flush_for_good(copy.log.end_offset(), now)?;
-        copy.log.keep_log_start()?;
-        copy.log.guarded(replace::sync_folder(copy.dir.path()))?;
+        copy.flush_as_replacement(now)?;
         // The old log may still be read, so its files are removed later.
         let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);
         // Until its folder has another name, the old log stays in the table, where `delete` finds it. If both rename
@@ -245,6 +242,16 @@ impl LogDirs {
         self.doom(&moving.log, due)?;
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         Ok(())
+    }
+}
+
+impl Hosted {
+    /// Flushes the records, the offsets and the name of a log, so that another folder of its partition can be given up.
+    pub(super) fn flush_as_replacement(&self, now: Timestamp) -> Result<(), Rejection> {
+        // Above the stored recovery point, the gaps of a compacted log would count as losses.
+        self.log.flush_for_good(self.log.end_offset(), now)?;
+        self.log.keep_log_start()?;
+        self.log.guarded(replace::sync_folder(self.dir.path()))
     }
 }
 

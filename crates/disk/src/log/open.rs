@@ -518,11 +518,10 @@ impl Opening<'_> {
     /// batches there.
     fn clean_end(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<(Offset, LeaderEpoch)>> {
         let Some(last) = segments.last() else { return Ok(None) };
-        let mut end = (last.base_offset, -1);
+        let empty = (last.base_offset, -1);
         if last.size() == 0 {
-            return Ok(Some(end));
+            return Ok(Some(empty));
         }
-        let file = last.file()?;
         if !index_fits(last)? {
             self.warn(format!(
                 "the index of segment {} does not fit its log and is made anew",
@@ -530,13 +529,10 @@ impl Opening<'_> {
             ));
             last.rebuild_indexes(Some(&self.settings.layout()))?;
         }
-        let start = last.start_of_walk(&file, Offset::MAX)?;
-        let walked = last.walk(start, last.size(), SMALL_WINDOW, |_, header| {
-            end = (header.next_offset(), header.leader_epoch);
-            true
-        });
-        match walked {
-            Ok(()) => Ok(Some(end)),
+        match last.last_batch() {
+            Ok(header) => Ok(Some(
+                header.map_or(empty, |header| (header.next_offset(), header.leader_epoch)),
+            )),
             Err(SegmentError::Broken { .. }) => Ok(None),
             Err(SegmentError::Io(error)) => Err(error),
         }

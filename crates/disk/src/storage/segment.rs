@@ -277,6 +277,17 @@ impl Segment {
         Ok(found)
     }
 
+    /// The header of the last batch; `None` if there is none.
+    pub fn last_batch(&self) -> Result<Option<BatchHeader>, SegmentError> {
+        let start = self.start_of_walk(&*self.file()?, Offset::MAX)?;
+        let mut last = None;
+        self.walk(start, self.size(), SMALL_WINDOW, |_, header| {
+            last = Some(*header);
+            true
+        })?;
+        Ok(last)
+    }
+
     /// Passes the headers of the batches between two positions to `visit`, until that returns `false`. Skips known
     /// damage.
     pub fn walk(

@@ -373,6 +373,19 @@ fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_comp
 }
 
 #[test]
+fn gaps_that_both_folders_of_a_move_have_do_not_make_the_old_one_win() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill_with_gaps().flush_for_good(191, NOW).unwrap();
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.fill(0, 5);
+    let (broker, report) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 196, "{report:?}");
+}
+
+#[test]
 fn gaps_of_an_earlier_compaction_do_not_end_a_log_whose_recovery_point_is_behind() {
     for by_kafka in [false, true] {
         let broker = Broker::start();
@@ -487,6 +500,11 @@ fn deleted_records_do_not_return_if_the_power_fails_at_the_end_of_a_move() {
     });
     let log = broker.dirs.get("t", 0).unwrap();
     assert_eq!(log.log_start()..log.end_offset(), 3..21);
+    assert_eq!(
+        log.recovery_point(),
+        21,
+        "the other folder is given up, so this one must be flushed"
+    );
 }
 
 #[test]
