@@ -128,8 +128,12 @@ fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offse
     if partition.step_aside(offset).map_err(|error| error.to_string())? || !partition.role().leads {
         return Err(failure("another replica has to lead"));
     }
-    // Fenced off before the wait, because a follower's fetch of later records may have to pass the damage.
-    let next = log.fence(offset).map_err(|error| error.to_string())?;
+    let fence = || log.fence(offset).map_err(|error| error.to_string());
+    // A broken header is fenced off before the wait, because a follower's fetch of later records may have to pass it. A batch with
+    // a wrong checksum must still be sent, because followers look it up in their spares.
+    if matches!(log.read(offset, 1, true, Offset::MAX), Err(ReadError::Corrupt)) {
+        fence()?;
+    }
     let consequence = if !partition.has_enough_in_sync() || partition.expects_followers() {
         "it waits for the other replicas".into()
     } else if let Some(broker) = partition.awaited_follower() {
@@ -137,7 +141,7 @@ fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offse
             "it waits for broker {broker}. To give these records up, set unclean.leader.election.enable=true for the topic"
         )
     } else {
-        return Ok(next);
+        return fence();
     };
     Err(failure(&consequence))
 }
