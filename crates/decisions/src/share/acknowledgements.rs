@@ -81,6 +81,46 @@ impl SharePartition {
         now: Uptime,
         settings: &ShareSettings,
     ) -> Result<(), ShareError> {
+        self.check_acknowledgements(member, acknowledgements, settings)?;
+        for Acknowledgement { offsets, kind } in acknowledgements.iter().cloned() {
+            match kind {
+                AcknowledgeType::Accept => self.settle(offsets, |_| Some(Delivery::Acknowledged)),
+                AcknowledgeType::Gap => self.settle(offsets, |_| Some(Delivery::Archived)),
+                AcknowledgeType::Reject => self.settle(offsets, |_| Some(Delivery::given_up(true, settings))),
+                AcknowledgeType::Release => self.release(offsets, |_| true, settings),
+                AcknowledgeType::Renew => {
+                    let lock = Delivery::Acquired(member.into(), now + settings.lock_duration_ms.into());
+                    self.runs_within(offsets)
+                        .for_each(|(_, run)| run.delivery = lock.clone());
+                }
+            }
+        }
+        self.advance();
+        Ok(())
+    }
+
+    /// The offsets from the first to the last record that `acknowledge` would reject. `None` if there is none, or if it would fail.
+    pub fn would_reject(
+        &self,
+        member: &str,
+        acknowledgements: &[Acknowledgement],
+        settings: &ShareSettings,
+    ) -> Option<Range<Offset>> {
+        let rejects = |one: &&Acknowledgement| one.kind == AcknowledgeType::Reject && one.offsets.end > self.start;
+        let (first, last) = (
+            acknowledgements.iter().find(rejects)?,
+            acknowledgements.iter().rfind(rejects)?,
+        );
+        self.check_acknowledgements(member, acknowledgements, settings).ok()?;
+        Some(first.offsets.start.max(self.start)..last.offsets.end)
+    }
+
+    fn check_acknowledgements(
+        &self,
+        member: &str,
+        acknowledgements: &[Acknowledgement],
+        settings: &ShareSettings,
+    ) -> Result<(), ShareError> {
         let mut checked_to = self.start;
         for acknowledgement in acknowledgements.iter().filter(|one| one.offsets.end > self.start) {
             let offsets = acknowledgement.offsets.start.max(self.start)..acknowledgement.offsets.end;
@@ -97,20 +137,6 @@ impl SharePartition {
             }
             checked_to = offsets.end;
         }
-        for Acknowledgement { offsets, kind } in acknowledgements.iter().cloned() {
-            match kind {
-                AcknowledgeType::Accept => self.settle(offsets, |_| Some(Delivery::Acknowledged)),
-                AcknowledgeType::Gap => self.settle(offsets, |_| Some(Delivery::Archived)),
-                AcknowledgeType::Reject => self.settle(offsets, |_| Some(Delivery::given_up(true, settings))),
-                AcknowledgeType::Release => self.release(offsets, |_| true, settings),
-                AcknowledgeType::Renew => {
-                    let lock = Delivery::Acquired(member.into(), now + settings.lock_duration_ms.into());
-                    self.runs_within(offsets)
-                        .for_each(|(_, run)| run.delivery = lock.clone());
-                }
-            }
-        }
-        self.advance();
         Ok(())
     }
 

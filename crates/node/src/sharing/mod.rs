@@ -122,12 +122,12 @@ impl Sharing {
         };
         partition.check_leadership()?;
         // Java's consumer rejects a batch with a wrong checksum. Another replica may have it intact.
-        let mut rejected = acknowledgements
-            .iter()
-            .filter(|one| one.kind == AcknowledgeType::Reject);
-        if let Some(first) = rejected.next() {
-            let last = rejected.next_back().unwrap_or(first);
-            partition.replica.verify(first.offsets.start..last.offsets.end)?;
+        if acknowledgements.iter().any(|one| one.kind == AcknowledgeType::Reject)
+            && let Some(rejected) = partition
+                .change(|state| state.would_reject(member, acknowledgements, settings))?
+                .flatten()
+        {
+            partition.replica.verify(rejected)?;
         }
         let now = self.host.clock.uptime();
         let applied = partition.change(|state| state.acknowledge(member, acknowledgements, now, settings))?;
