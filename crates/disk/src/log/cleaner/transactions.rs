@@ -44,19 +44,28 @@ impl Transactions {
         self.ahead.extend(keyed);
     }
 
-    /// Moves the aborted transactions that begin at or before `offset` from `ahead` to `aborted`.
-    fn pass(&mut self, offset: Offset) {
-        while let Some(entry) = self.ahead.first_entry().filter(|entry| entry.key().0 <= offset) {
+    /// Moves the aborted transactions that begin in or before this batch from `ahead` to `aborted`. One whose marker was lost ends
+    /// where the marker was, or all later records of its producer would count as aborted.
+    fn pass(&mut self, header: &BatchHeader) {
+        let has_ended = |known: &Aborted| known.txn.last_offset < header.base_offset;
+        while let Some(entry) = self
+            .ahead
+            .first_entry()
+            .filter(|entry| entry.key().0 <= header.last_offset())
+        {
             let txn = entry.remove();
-            self.aborted
-                .entry(txn.producer_id)
-                .or_insert(Aborted { txn, met: false });
+            if self.aborted.get(&txn.producer_id).is_none_or(has_ended) {
+                self.aborted.insert(txn.producer_id, Aborted { txn, met: false });
+            }
+        }
+        if self.aborted.get(&header.producer_id).is_some_and(has_ended) {
+            self.aborted.remove(&header.producer_id);
         }
     }
 
     /// Processes a data batch. Returns `true` if it belongs to an aborted transaction.
     pub fn data(&mut self, header: &BatchHeader) -> bool {
-        self.pass(header.last_offset());
+        self.pass(header);
         if !header.is_transactional() {
             return false;
         }
@@ -75,7 +84,7 @@ impl Transactions {
     /// Processes a control batch, which ends its producer's transaction if it is a marker.
     pub fn control(&mut self, batch: &Batch<'_>) -> Control {
         let header = &batch.header;
-        self.pass(header.last_offset());
+        self.pass(header);
         let idle = |idle| Control { idle, aborted: None };
         if header.count == 0 {
             // An earlier compaction has already emptied this marker.
@@ -159,6 +168,13 @@ mod tests {
             last_offset,
             last_stable_offset: last_offset + 1,
         }
+    }
+
+    #[test]
+    fn an_aborted_transaction_ends_even_if_its_marker_was_lost() {
+        let mut seen = Transactions::default();
+        seen.expect([aborted(1, 0, 4), aborted(1, 6, 8)]);
+        assert_eq!([0, 6, 9].map(|offset| seen.data(&data(1, offset))), [true, true, false]);
     }
 
     #[test]
