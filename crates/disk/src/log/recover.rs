@@ -486,6 +486,7 @@ impl Outcome {
             }
             replay.pass_damage(&damage, source.with_later);
             self.damage.push(damage);
+            self.builder.pass_damage();
         }
         replay.batch(source.segment, position, &header)?;
         self.builder.add(position, &header);

@@ -53,6 +53,11 @@ impl IndexBuilder {
         self.since_index += header.size().unwrap_or(0) as u64;
     }
 
+    /// Gives the next batch an entry. A later start does not know of the damage before it, and could not search past that.
+    pub fn pass_damage(&mut self) {
+        self.since_index = u64::from(self.interval) + 1;
+    }
+
     /// Adds an entry for the largest timestamp so far, if it is not in the index yet.
     pub fn add_time(&mut self) {
         let last = self.times.last().map_or(NO_TIMESTAMP, |entry| entry.timestamp);
