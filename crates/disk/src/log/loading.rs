@@ -426,10 +426,18 @@ impl LogDirs {
             }
             // A power failure may have taken the first segments of a copy that was never flushed.
             let has_beginning = log.recovery_point() > 0 || log.log_start() <= start.max(rival.log_start());
+            // A log that was created while the other one was away has a later epoch, even if it never had a record.
+            let was_used = log.end_offset() > 0;
             // If all records were deleted, the only epoch begins at the end.
-            (has_beginning, log.epoch_at(end - 1).or(log.epoch_at(end)), end)
+            (
+                was_used,
+                has_beginning,
+                log.epoch_at(end - 1).or(log.epoch_at(end)),
+                end,
+            )
         };
-        let (winner, loser) = if rank(&other.log, &hosted.log) > rank(&hosted.log, &other.log) {
+        // The old folder of a move is opened last, and must not win a tie.
+        let (winner, loser) = if rank(&other.log, &hosted.log) >= rank(&hosted.log, &other.log) {
             (other, hosted)
         } else {
             (hosted, other)

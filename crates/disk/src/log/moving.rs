@@ -226,7 +226,10 @@ impl LogDirs {
             drop(table);
             // The old folder stays until `finish_move` has flushed the new one, or for good if that fails. An error here
             // does not stop the move, because logs are often moved away from a disk that is full.
-            let _ = replace::replace(&log.path().join(folder::REPLACED), &[], false);
+            let mark = log.path().join(folder::REPLACED);
+            // Only the name counts, and a link needs no file descriptor.
+            let _ = replace::replace(&mark, &[], false)
+                .or_else(|_| std::fs::hard_link(log.path().join(folder::METADATA), &mark));
         }
         Ok(meant)
     }

@@ -386,6 +386,18 @@ fn gaps_that_both_folders_of_a_move_have_do_not_make_the_old_one_win() {
 }
 
 #[test]
+fn of_two_equal_folders_of_a_move_the_new_one_stays() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.hosted("t", 0).unwrap().dir.path(), broker.path("two"));
+}
+
+#[test]
 fn gaps_of_an_earlier_compaction_do_not_end_a_log_whose_recovery_point_is_behind() {
     for by_kafka in [false, true] {
         let broker = Broker::start();
