@@ -13,8 +13,8 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Last version of Fetch that contains topic names. Later versions contain topic ids.
-const NEWEST: i16 = 12;
+/// Last version of Fetch that only a leader answers. A former leader that copies the log anew would call valid offsets out of range.
+const NEWEST: i16 = 10;
 
 /// Result of a fetch, with the requested positions.
 pub struct Fetched {

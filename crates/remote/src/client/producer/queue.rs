@@ -200,6 +200,14 @@ impl Queue {
         }
     }
 
+    /// A new leader gets nothing while batches are in flight to the old one. A broker remembers only the last five batches, so it
+    /// could not recognize their retries otherwise.
+    pub fn set_leader(&mut self, leader: Option<NodeId>, now: Instant) {
+        if std::mem::replace(&mut self.leader, leader) != leader && self.in_flight > 0 {
+            self.paused.get_or_insert(now);
+        }
+    }
+
     /// Returns a batch with room for a record of this size, and whether the batch is new. A full batch is closed first.
     pub fn room_for(&mut self, size: usize, batch_size: usize, now: fn() -> Instant) -> (&mut OpenBatch, bool) {
         if let Some(full) = self.open.take_if(|open| open.builder.size() + size > batch_size) {
@@ -318,6 +326,17 @@ mod tests {
         idempotent: true,
         only_numbered: false,
     };
+
+    #[test]
+    fn a_new_leader_gets_nothing_while_a_batch_is_in_flight_to_the_old_one() {
+        let mut queue = queue(&[1, 2]);
+        queue.set_leader(Some(1), Instant::now());
+        let first = queue.take(Instant::now(), ALL).unwrap();
+        queue.set_leader(Some(2), Instant::now());
+        assert!(queue.take(Instant::now(), ALL).is_none());
+        queue.again(first, Instant::now());
+        assert_eq!(queue.take(Instant::now(), ALL).unwrap().marks, [1]);
+    }
 
     /// Creates a queue with one batch for each of these marks.
     fn queue(marks: &[u64]) -> Queue {

@@ -258,7 +258,7 @@ impl SendState {
             }
             let queue = topic.queues.get(place).and_then(|index| self.queues.get_mut(*index));
             if let Some(queue) = queue {
-                queue.leader = Some(partition.leader_id).filter(|leader| *leader >= 0);
+                queue.set_leader(Some(partition.leader_id).filter(|leader| *leader >= 0), Instant::now());
             }
         }
     }
