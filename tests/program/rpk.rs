@@ -162,6 +162,7 @@ fn rpk_produces_and_consumes_records_in_the_given_format() {
         said.output
     );
     assert!(said.output.ends_with("\nu      OK\n"), "{}", said.output);
+    assert_eq!(rpk(&["topic", "delete", "-r"], &at, "").status, Some(1));
     assert_eq!(
         done(&["topic", "delete", "-r", "[tu]"], &at, "")
             .matches("  OK\n")

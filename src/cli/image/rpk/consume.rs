@@ -73,6 +73,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
         count: 0,
         output: io::BufWriter::new(io::stdout()),
         is_over: false,
+        is_output_closed: false,
     };
     let signal = system::stop_signal().map_err(Ended::failed)?;
     let ended = tokio::select! {
@@ -213,6 +214,7 @@ struct Printing {
     output: io::BufWriter<io::Stdout>,
     /// Set once enough records are printed, or the output is closed.
     is_over: bool,
+    is_output_closed: bool,
 }
 
 impl Printing {
@@ -224,8 +226,10 @@ impl Printing {
             consumer
                 .poll(Instant::now() + patience, &mut |arrived| self.print(arrived))
                 .await?;
-            // This fails if the output is closed.
-            self.is_over |= self.output.flush().is_err();
+            if self.is_output_closed || self.output.flush().is_err() {
+                consumer.undo_poll();
+                break;
+            }
         }
         Ok(())
     }
@@ -251,7 +255,8 @@ impl Printing {
         }
         self.count += 1;
         let text = self.form.text(arrived, self.count);
-        self.is_over |= self.output.write_all(&text).is_err() || self.most.is_some_and(|most| self.count >= most);
+        self.is_output_closed = self.output.write_all(&text).is_err();
+        self.is_over |= self.is_output_closed || self.most.is_some_and(|most| self.count >= most);
         !self.is_over
     }
 }

@@ -74,6 +74,8 @@ pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
 /// Deletes the named topics. With `--regex`, deletes all topics that match, except internal ones.
 pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let mut client = client(keys)?;
+    // Without a pattern, `chosen` would return all topics.
+    let given = named(flags)?;
     let names: Vec<CompactString> = if flags.has("regex") {
         let known = client
             .topics("metadata", None)
@@ -82,7 +84,7 @@ pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
         let chosen = chosen(known.topics, flags)?;
         chosen.into_iter().filter_map(|topic| topic.name).collect()
     } else {
-        named(flags)?.iter().map(|name| name.as_str().into()).collect()
+        given.iter().map(|name| name.as_str().into()).collect()
     };
     let state = |name: &CompactString| DeleteTopicState {
         name: Some(name.clone()),
