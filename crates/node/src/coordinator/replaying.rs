@@ -125,13 +125,13 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
 /// The offset after the damage at this one. Fails if another replica may have these records.
 fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offset, String> {
     let failure = |consequence: &str| format!("its log is damaged at offset {offset}, so {consequence}");
-    if partition.step_aside(offset).map_err(|error| error.to_string())? || !partition.role().leads {
+    if partition.step_aside(offset).map_err(|error| error.to_string())? {
         return Err(failure("another replica has to lead"));
     }
     let fence = || log.fence(offset).map_err(|error| error.to_string());
     // A broken header is fenced off before the wait, because a follower's fetch of later records may have to pass it. A batch with
     // a wrong checksum must still be sent, because followers look it up in their spares.
-    if matches!(log.read(offset, 1, true, Offset::MAX), Err(ReadError::Corrupt)) {
+    if partition.role().leads && matches!(log.read(offset, 1, true, Offset::MAX), Err(ReadError::Corrupt)) {
         fence()?;
     }
     let consequence = if !partition.has_enough_in_sync() || partition.expects_followers() {

@@ -17,7 +17,7 @@ use crate::replication::partition::Partition;
 use ottla_base::clock::SharedClock;
 use ottla_base::locks::RwLock;
 use ottla_base::machine::{Decision, Errand, Machine, Ticket, Written};
-use ottla_base::record::compress::{Compression, room_before_compression};
+use ottla_base::record::compress::{Codec, Compression, room_before_compression};
 use ottla_base::system;
 use ottla_base::system::{Home, Instant};
 use ottla_base::types::{ErrorCode, LeaderEpoch, PartitionId};
@@ -436,7 +436,10 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             }
         };
         let settings = shard.partition.log().settings();
-        let most = room_before_compression(settings.batches.max_message_bytes.min(settings.segment_bytes) as usize);
+        let mut most = settings.batches.max_message_bytes.min(settings.segment_bytes) as usize;
+        if settings.batches.compression.unwrap_or(self.maker.compression).codec != Codec::None {
+            most = room_before_compression(most);
+        }
         if !state.has_room_for(&part, most) && !self.close(shard, state) {
             return None;
         }
