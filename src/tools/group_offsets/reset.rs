@@ -247,7 +247,7 @@ async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str)
 
 /// A line of an exported plan: topic, partition and offset, with the group first if the plan has several.
 struct Row<'a> {
-    group: Option<&'a str>,
+    group: Option<String>,
     topic: &'a str,
     partition: i32,
     offset: i64,
@@ -255,15 +255,21 @@ struct Row<'a> {
 
 impl Row<'_> {
     fn parse(line: &str) -> Option<Row<'_>> {
-        let mut fields: Vec<&str> = line.split(',').map(|field| field.trim().trim_matches('"')).collect();
-        let group = (fields.len() == 4).then(|| fields.remove(0));
+        // Only the group may contain commas and quotes.
+        let mut columns = line.rsplitn(4, ',').map(str::trim);
+        let mut fields = Vec::from_iter(columns.by_ref().take(3).map(|field| field.trim_matches('"')));
+        fields.reverse();
+        let group = match columns.next() {
+            Some(field) => Some(unquoted(field)?),
+            None => None,
+        };
         // Missing numbers at the end count as 0.
         let number = |index: usize| fields.get(index).map_or(Some(0), |field| field.parse::<i64>().ok());
         Some(Row {
             group,
             topic: fields.first()?,
             partition: number(1)?.try_into().ok()?,
-            offset: number(2).filter(|_| fields.len() <= 3)?,
+            offset: number(2)?,
         })
     }
 }
@@ -314,6 +320,14 @@ fn quoted(field: &str) -> String {
     }
 }
 
+/// The reverse of `quoted`; `None` if the text has several fields.
+fn unquoted(field: &str) -> Option<String> {
+    match field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(inner) => Some(inner.replace("\"\"", "\"")),
+        None => (!field.contains(',')).then(|| field.to_owned()),
+    }
+}
+
 /// Prints a warning. Kafka's tool uses standard output for it, where it would break the JSON.
 fn warn(options: &Options, text: impl std::fmt::Display) {
     if is_json(options) { complain(text) } else { say(text) }
@@ -322,4 +336,21 @@ fn warn(options: &Options, text: impl std::fmt::Display) {
 fn is_json(options: &Options) -> bool {
     // Not every tool has `--output`.
     options.names().contains(&output::OPTION.name) && Output::read(options, &[]) == Ok(Output::Json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exported_plan_is_read_back_with_the_same_group() {
+        for id in ["a", "\"a\"", "a,b", " a"] {
+            let text = exported(&[(id.into(), vec![(TopicPartition::new("t", 1), 5)])], false);
+            let row = Row::parse(&text).unwrap();
+            assert_eq!(
+                (row.group.as_deref(), row.topic, row.partition, row.offset),
+                (Some(id), "t", 1, 5)
+            );
+        }
+    }
 }
