@@ -150,12 +150,12 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     }
     let spans = spans(&log, &slice, &headers, limits.settings.reads_committed).map_err(failed)?;
     // Hidden batches are not sent, so no consumer would notice damage in their headers.
-    let mut hidden = spans.iter().filter(|span| span.is_hidden);
-    if let Some(first) = hidden.next() {
-        let last = hidden.next_back().unwrap_or(first);
-        lease
-            .replica
-            .verify(first.offsets.start.max(wanted.start)..last.offsets.end)?;
+    for run in spans.chunk_by(|one, next| one.is_hidden == next.is_hidden) {
+        if let Some((first, last)) = run.first().filter(|first| first.is_hidden).zip(run.last()) {
+            lease
+                .replica
+                .verify(first.offsets.start.max(wanted.start)..last.offsets.end)?;
+        }
     }
     // If this broker became a follower meanwhile, its log may have other records now.
     lease.check_leadership()?;
