@@ -117,7 +117,7 @@ impl Log {
         let (start, high_watermark) = (self.log_start(), self.high_watermark());
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if settings.delete && settings.retention_bytes >= 0 {
-            self.size() as i64 - settings.retention_bytes
+            self.committed_bytes(segments, high_watermark) as i64 - settings.retention_bytes
         } else {
             -1
         };
@@ -142,6 +142,18 @@ impl Log {
             count += 1;
         }
         Ok(count)
+    }
+
+    /// Only these count towards `retention.bytes`. The others may be truncated, and nothing would bring back what was deleted for them.
+    fn committed_bytes(&self, segments: &[Arc<Segment>], high_watermark: Offset) -> u64 {
+        if high_watermark >= self.end_offset() {
+            return self.size();
+        }
+        let (whole, rest) = segments.split_at(segment_of(segments, high_watermark));
+        let found = rest
+            .first()
+            .and_then(|segment| segment.locate(high_watermark, segment.size()).ok()?);
+        whole.iter().map(|segment| segment.size()).sum::<u64>() + found.map_or(0, |(position, _)| position)
     }
 
     /// See `set_follower`.

@@ -1,7 +1,8 @@
 //! Retention, DeleteRecords, and the deletion of files.
 
+use crate::log::How;
 use crate::log::read::ReadError;
-use crate::log::tests::world::{World, transactional};
+use crate::log::tests::world::{NOW, World, batch, transactional};
 
 #[test]
 fn retention_removes_old_segments_at_once_and_their_files_later() {
@@ -182,4 +183,17 @@ fn a_follower_lets_records_expire_only_if_a_later_record_or_its_leader_confirms_
     world.log.advance_log_start(21).unwrap();
     world.log.apply_retention(world.now).unwrap();
     assert_eq!(world.log.size(), 0);
+}
+
+#[test]
+fn uncommitted_records_do_not_count_towards_the_size_limit() {
+    let mut world = World::small_segments();
+    world.set(|settings| settings.retention_bytes = 2_000);
+    world.fill(11);
+    for _ in 0..20 {
+        world.log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+    }
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+    world.log.advance_high_watermark(18);
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 1);
 }
