@@ -79,6 +79,19 @@ struct FoundFolder {
 }
 
 impl FoundFolder {
+    /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it should contain.
+    fn follow_manual_move(&mut self, of_dirs: &[(&Path, Arc<Checkpoints>)]) {
+        let key = (self.topic.clone(), self.partition);
+        let mut closed_in = of_dirs
+            .iter()
+            .filter(|(_, checkpoints)| checkpoints.closed_sizes.contains_key(&key));
+        if let (Some((dir, checkpoints)), None) = (closed_in.next(), closed_in.next())
+            && !(self.is_future || self.was_replaced || dir.join(&self.name).exists())
+        {
+            self.checkpoints = checkpoints.clone();
+        }
+    }
+
     /// The least that the log contained when the last process ended; `None` if unknown.
     fn extent_at_stop(&self, key: &TopicPartition, topic_id: Uuid) -> Option<Extent> {
         if !self.dir.last_stop.clean {
@@ -137,16 +150,20 @@ impl LogDirs {
     /// Opens all logs that are in the log dirs. Called once, when the topics are known.
     pub fn load(&self, catalogue: &dyn Catalogue, threads_per_dir: usize, now: Timestamp) -> LoadReport {
         let mut report = LoadReport::default();
-        let mut found = Vec::new();
+        let (mut found, mut of_dirs) = (Vec::new(), Vec::new());
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             match self.list(dir, &mut report.warnings) {
-                Ok(folders) => found.extend(folders),
+                Ok((folders, checkpoints)) => {
+                    found.extend(folders);
+                    of_dirs.push((dir.path(), checkpoints));
+                }
                 Err(error) => {
                     dir.set_offline();
                     report.failed_dirs.push((dir.path().to_path_buf(), error.to_string()));
                 }
             }
         }
+        found.iter_mut().for_each(|folder| folder.follow_manual_move(&of_dirs));
         let logs = found.iter().filter(|folder| !folder.is_future);
         let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
         let shared = Mutex::new(report);
@@ -157,7 +174,7 @@ impl LogDirs {
                 self.opened.fetch_add(1, Ordering::Relaxed);
             });
         };
-        // What happens to old folders and to copies depends on whether their log could be opened.
+        // Old folders and copies of moves come last, because they are treated differently if the log itself cannot be opened.
         let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
         let (mut replaced, current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
         open(&current);
@@ -287,7 +304,7 @@ impl LogDirs {
     }
 
     /// Reads the checkpoints of a dir, removes its marker of a clean shutdown, and returns the folders to open.
-    fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<Vec<FoundFolder>> {
+    fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<(Vec<FoundFolder>, Arc<Checkpoints>)> {
         let mut recovery_points = dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?;
         // That file may be lost, or come from the same backup as the logs.
         let closed_ends = at_clean_stop(dir, checkpoint::CLOSED_ENDS)?;
@@ -346,7 +363,7 @@ impl LogDirs {
                 strange.join(", ")
             ));
         }
-        Ok(found)
+        Ok((found, checkpoints))
     }
 
     /// Opens one folder, and enters the log or the failure in the table and in the report.

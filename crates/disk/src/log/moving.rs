@@ -213,6 +213,7 @@ impl LogDirs {
         copy.advance_high_watermark(log.high_watermark());
         copy.set_settings(log.settings());
         copy.inherit_check(log)?;
+        inherit_producers(log, copy);
         // The copy gets its final name before the old folder loses it: a crash in between leaves both, never none.
         if !self.give_final_name(&moving.copy)? {
             return Ok(false);
@@ -256,6 +257,14 @@ impl Hosted {
         self.log.keep_log_start()?;
         self.log.guarded(replace::sync_folder(self.dir.path()))
     }
+}
+
+/// The copy has not seen the producers whose batches were deleted, and would write their retries again.
+fn inherit_producers(log: &Log, copy: &Log) {
+    let producers = log.writer().producers.clone();
+    let mut writer = copy.writer();
+    writer.producers = producers;
+    copy.publish_unstable(&writer);
 }
 
 /// Truncates the copy if the log was truncated meanwhile. That happens on a follower whose leader does not have these

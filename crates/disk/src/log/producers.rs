@@ -155,7 +155,7 @@ pub struct Judge<'a> {
 }
 
 /// All producers that the partition remembers, with their transactions.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Producers {
     known: HashMap<ProducerId, Producer>,
     /// Producer ids of the open transactions, by first offset.

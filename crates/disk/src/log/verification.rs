@@ -59,7 +59,7 @@ pub struct Verification {
 }
 
 /// The pending verifications of a partition, by producer.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Verifications {
     /// Number of the last guard that was issued.
     last: u64,

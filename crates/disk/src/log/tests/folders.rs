@@ -2,7 +2,7 @@
 
 use crate::log::dirs::Choice;
 use crate::log::replica::half_done;
-use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, transactional, unverified};
+use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transactional, unverified};
 use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
@@ -108,6 +108,13 @@ impl Broker {
             rounds += 1;
         }
         rounds
+    }
+
+    /// Lets a copy in the second log dir replace the log. The old folder is still there afterwards.
+    fn move_without_flush(&self) {
+        self.dirs.begin_move(("t", 0), &self.path("two"), NOW).unwrap();
+        self.copy();
+        assert!(self.dirs.take_place(&self.moving(), NOW).unwrap());
     }
 
     pub fn finish_move(&self) -> Arc<Log> {
@@ -363,9 +370,7 @@ fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_comp
     broker.create(0);
     let before = broker.fill_with_gaps();
     before.flush_for_good(before.end_offset(), NOW).unwrap();
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
-    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.move_without_flush();
     broker.fill(0, 5);
     drop(before);
     let (broker, report) = broker.restart(false);
@@ -377,9 +382,7 @@ fn gaps_that_both_folders_of_a_move_have_do_not_make_the_old_one_win() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill_with_gaps().flush_for_good(191, NOW).unwrap();
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
-    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.move_without_flush();
     broker.fill(0, 5);
     let (broker, report) = broker.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 196, "{report:?}");
@@ -390,9 +393,7 @@ fn of_two_equal_folders_of_a_move_the_new_one_stays() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 3);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
-    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.move_without_flush();
     let (broker, _) = broker.restart(false);
     assert_eq!(broker.dirs.hosted("t", 0).unwrap().dir.path(), broker.path("two"));
 }
@@ -422,9 +423,7 @@ fn the_old_folder_of_a_moved_log_is_not_used_while_the_new_one_cannot_be_opened(
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 3);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
-    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.move_without_flush();
     broker.fill(0, 3);
     let obstacle = broker.path("two/t-0/.ottla_doubtful");
     std::fs::create_dir(&obstacle).unwrap();
@@ -444,9 +443,7 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
         let broker = Broker::start();
         broker.create(0);
         broker.fill(0, 3);
-        broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-        broker.copy();
-        assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+        broker.move_without_flush();
         broker.fill(0, 3);
         let Broker { folder, dirs } = broker;
         drop(dirs);
@@ -467,9 +464,7 @@ fn of_two_logs_of_a_partition_the_one_with_the_later_leader_epoch_stays() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 8);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
-    assert!(broker.dirs.take_place(&broker.moving(), NOW).unwrap());
+    broker.move_without_flush();
     let log = broker.dirs.get("t", 0).unwrap();
     log.truncate_to(3, NOW).unwrap();
     log.append(&batch(&[NOW], 100), &How::client(1), NOW).unwrap();
@@ -1370,4 +1365,48 @@ fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
         ..How::coordinator(0)
     };
     assert!(!end(9) && log.append(&marker(9, 2, false), &from_outside, NOW).is_ok());
+}
+
+#[test]
+fn a_moved_log_recognizes_the_retry_of_a_deleted_batch() {
+    let broker = Broker::start();
+    broker.create(0);
+    let log = || broker.dirs.get("t", 0).unwrap();
+    let send = || log().append(&produced(7, 0, 0), &How::client(0), NOW).unwrap();
+    send();
+    broker.fill(0, 1);
+    log().delete_records(1).unwrap();
+    broker.move_without_flush();
+    assert!(send().duplicate);
+}
+
+#[test]
+fn a_folder_that_was_moved_by_hand_is_checked_against_its_former_log_dir() {
+    for loses_segment in [false, true] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 20);
+        assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+        std::fs::rename(broker.path("one/t-0"), broker.path("two/t-0")).unwrap();
+        if loses_segment {
+            std::fs::remove_file(broker.path("two/t-0/00000000000000000015.log")).unwrap();
+        }
+        let (broker, _) = broker.restart(false);
+        let log = broker.dirs.get("t", 0).unwrap();
+        assert_eq!((log.has_lost_records(), log.end_offset()), (loses_segment, 20));
+    }
+}
+
+#[test]
+fn an_empty_log_does_not_replace_the_full_one_of_a_log_dir_that_is_put_back() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    std::fs::rename(broker.path("one/t-0"), broker.path("away")).unwrap();
+    let (broker, _) = broker.restart(false);
+    broker.create(0);
+    broker.dirs.get("t", 0).unwrap().assign_epoch_start(5);
+    std::fs::rename(broker.path("away"), broker.path("two/t-0")).unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 3);
 }
