@@ -8,6 +8,7 @@ use crate::replication::brokers::Brokers;
 use crate::replication::partition::{Held, Partition};
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
+use ottla_base::record::header::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError};
@@ -168,15 +169,21 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-/// Whether a batch in these bytes has a wrong checksum, or a leader epoch that is yet to come. No checksum covers that field.
+/// Whether a batch in these bytes has a wrong checksum, or a leader epoch that is yet to come or was over. No checksum covers that field.
 /// Java's consumer fails in the middle of a response, so the damaged batch need not be the first one.
 fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
     let slice = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()).ok();
     let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
-    let is_too_new = |epoch| log.latest_epoch().is_some_and(|latest| epoch > latest);
+    let has_wrong_epoch = |header: &BatchHeader| {
+        let epoch = header.leader_epoch;
+        log.latest_epoch().is_some_and(|latest| epoch > latest)
+            || log
+                .epoch_at(header.base_offset)
+                .is_some_and(|known| (0..known).contains(&epoch))
+    };
     // The read returns at least one complete batch. Among the latest batches it does not look at the header.
     let has_no_header = !bytes.is_empty() && batches(&bytes).next().is_none();
-    has_no_header || batches(&bytes).any(|batch| !batch.is_intact() || is_too_new(batch.header.leader_epoch))
+    has_no_header || batches(&bytes).any(|batch| !batch.is_intact() || has_wrong_epoch(&batch.header))
 }
 
 #[cfg(test)]
@@ -234,6 +241,24 @@ mod tests {
         assert!(is_damaged(&log, 0, 1_000));
         file.write_all_at(&vec![0; log.size() as usize], 0).unwrap();
         assert!(is_damaged(&log, 0, 1_000), "only zeros");
+    }
+
+    #[test]
+    fn a_leader_epoch_that_is_too_low_or_too_high_is_damage() {
+        let (_folder, partition) = partition();
+        let log = partition.log();
+        let mut batch = BatchBuilder::new(BatchSpec {
+            leader_epoch: 3,
+            ..BatchSpec::default()
+        });
+        batch.push(0, None, Some(b"value"), &[]);
+        log.append_as_follower(&batch.finish(Compression::NONE), 3, 0).unwrap();
+        let path = log.path().join("00000000000000000000.log");
+        let file = std::fs::File::options().write(true).open(path).unwrap();
+        for epoch in [2, 3, 7] {
+            file.write_all_at(&[epoch], 15).unwrap();
+            assert_eq!(is_damaged(&log, 0, 1_000), epoch != 3, "{epoch}");
+        }
     }
 
     #[test]
