@@ -41,6 +41,9 @@ pub const ALL: &[Story] = &[
     story("all-lack-a-segment", CLUSTER, |stage| {
         Box::pin(all_lack_a_segment(stage))
     }),
+    story("leader-lacks-its-beginning", CLUSTER, |stage| {
+        Box::pin(leader_lacks_its_beginning(stage))
+    }),
     story("hole-in-compacted-log", CLUSTER, |stage| {
         Box::pin(hole_in_compacted_log(stage))
     }),
@@ -123,6 +126,28 @@ async fn all_lack_a_segment(stage: &Stage) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
     stage.judge(partition).await;
+}
+
+/// The last leader has lost its first four segments. The followers have only the first two, and must keep them.
+async fn leader_lacks_its_beginning(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    for (broker, batches) in [(1, 2), (2, 0), (3, 4)] {
+        stage.write_sized(partition, batches, NUMBERS.largest, PATIENCE).await;
+        stage.cluster.stop(broker).await;
+    }
+    (0..4).for_each(|_| damage(stage, (3, partition), 0, remove));
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    for broker in [1, 3] {
+        stage.let_lead(broker).await;
+        let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+        let offsets = Vec::from_iter(read.unwrap_or_default().into_keys());
+        if offsets != [0, 1, 4, 5] {
+            stage
+                .history
+                .wrong(format_args!("broker {broker} has the offsets {offsets:?}"));
+        }
+    }
 }
 
 /// The last leader has lost a segment of a compacted log. The follower that has it does not know that it was committed.

@@ -222,8 +222,11 @@ impl Log {
                 break;
             }
             let (start, end) = (self.log_start(), self.end_offset());
-            if batch.header.base_offset > end && !rest.confirms_gap(end, &batch.header, last.is_none()) {
-                break;
+            if batch.header.base_offset > end {
+                if !rest.confirms_gap(end, &batch.header, last.is_none()) {
+                    break;
+                }
+                self.guarded(self.allow_gaps(writer))?;
             }
             if batch.header.base_offset < end {
                 if !self.begins_inside(&batch.header) {

@@ -2,7 +2,6 @@
 //! a clean shutdown.
 
 use crate::log::replica::{Log, Writer, half_done, segment_of};
-use crate::log::segment_list;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_base::record::validate::Rejection;
@@ -48,9 +47,6 @@ impl Log {
         list.push(Arc::new(segment));
         self.set_segments(list);
         writer.active_since = now;
-        if base > self.end_offset() {
-            writer.last_gap = Some(base);
-        }
         writer.folder_changed = true;
         self.tail().reset(base, base, 0);
         if let Some(kept) = &self.place.kept {
@@ -88,7 +84,6 @@ impl Log {
         if up_to > from {
             let folder_changed = std::mem::take(&mut writer.folder_changed);
             writer.flushing_to = up_to;
-            let needs_list = self.settings().batches.compacted || writer.last_gap >= Some(from);
             drop(writer);
             let segments = self.segments();
             let mut flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
@@ -97,10 +92,7 @@ impl Log {
                 self.may_have_lost_records();
             }
             if folder_changed {
-                if needs_list {
-                    // Written under the lock `flushing`, so that an older list cannot replace a newer one.
-                    flushed = flushed.and_then(|()| segment_list::write(&self.folder, &segment_list::of(&segments)));
-                }
+                flushed = flushed.and_then(|()| self.list_segments(&segments));
                 self.store_txn_checksums();
             }
             if let Err(error) = flushed {

@@ -72,11 +72,7 @@ impl Log {
         let mut load = Load {
             segments: &segments,
             until: end,
-            oldest: oldest_snapshot(
-                &segments,
-                end,
-                self.settings().batches.compacted || self.cleaned_to().is_some(),
-            ),
+            oldest: oldest_snapshot(&segments, end, self.was_compacted()),
             now,
             warnings: &mut warnings,
             broken: None,

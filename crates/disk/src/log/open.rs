@@ -88,6 +88,14 @@ pub struct Damaged {
 }
 
 impl OpenHow {
+    /// A recovery point beyond the known end of the log is damaged. An only replica would fence off the offsets up to it for good.
+    fn with_possible_recovery_point(mut self) -> OpenHow {
+        if let Some(had) = self.extent_at_stop.filter(|_| !self.replicated) {
+            self.recovery_point = self.recovery_point.min(had.end);
+        }
+        self
+    }
+
     /// Whether everything that was not flushed may be gone.
     fn lost_power(&self) -> bool {
         !self.clean && self.extent_at_stop.is_none()
@@ -102,6 +110,7 @@ impl OpenHow {
 impl Log {
     /// Opens the folder of a replica. An error takes only this replica offline.
     pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &OpenHow) -> io::Result<(Log, OpenReport)> {
+        let how = &how.with_possible_recovery_point();
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let mut inventory = Inventory::take(&folder)?;
         let spares = std::mem::take(&mut inventory.spares);
@@ -119,6 +128,7 @@ impl Log {
             flushed_to: how.recovery_point,
             stored_start: start::read(&folder)?,
             was_unchecked: inventory.is_unchecked,
+            has_segment_list: inventory.has_segment_list,
             listed: if inventory.has_segment_list {
                 segment_list::read(&folder)?
             } else {
@@ -138,7 +148,9 @@ impl Log {
         let beginning = opening.begin(inventory)?;
         let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();
         let (report, missing_until) = (opening.report, opening.missing_until);
+        let has_segment_list = opening.has_segment_list;
         let log = Log::begin(place, folder, beginning);
+        log.has_segment_list.store(has_segment_list, Ordering::Release);
         // Only transaction coordinators ask for this, and their logs are compacted.
         if how.lost_power() && how.is_own && log.settings().batches.compacted {
             log.note_power_failure(how.now);
@@ -178,7 +190,9 @@ struct Opening<'a> {
     stored_start: Offset,
     /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
     was_unchecked: bool,
-    /// The segments that the log had when it was last compacted; `None` if that is unknown.
+    /// Whether the list of segments exists, even if it is empty or damaged.
+    has_segment_list: bool,
+    /// The segments that the log had when it was last flushed or compacted; `None` if that is unknown.
     listed: Option<SegmentList>,
 }
 
@@ -189,7 +203,7 @@ impl Opening<'_> {
 
     /// Whether compaction may have left gaps in the log, even if it has been turned off since.
     fn was_compacted(&self) -> bool {
-        self.settings.batches.compacted || self.listed.is_some() || self.how.cleaned_to.is_some()
+        self.settings.batches.compacted || self.has_segment_list || self.how.cleaned_to.is_some()
     }
 
     fn note_strange(&mut self, inventory: &Inventory) {
@@ -317,10 +331,11 @@ impl Opening<'_> {
     }
 
     /// Brings the list of segments of a compacted log up to date.
-    fn list_segments(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
+    fn list_segments(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
         let list = segment_list::of(segments);
         let is_current = self.listed.as_ref().map_or(list.len() < 2, |listed| *listed == list);
-        if self.settings.batches.compacted && !is_current {
+        if self.was_compacted() && !is_current {
+            self.has_segment_list = true;
             segment_list::write(self.folder, &list)?;
         }
         Ok(())
@@ -579,6 +594,7 @@ impl Opening<'_> {
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
             is_dense: self.how.is_own && !self.was_compacted(),
             lost_power: self.how.lost_power(),
+            ignores_epochs: !self.how.replicated && self.how.extent_at_stop.is_some(),
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
         if flushed.may_end_earlier() {
@@ -602,8 +618,7 @@ impl Opening<'_> {
         // The checksum of a batch does not cover its offset, and no later batch confirms that of the last one. In a
         // compacted log, only the end offset of the last process tells a flipped bit from a real gap.
         let skipped = scanned.gap_before_last_batch();
-        let skipped =
-            skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.settings.batches.compacted));
+        let skipped = skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.was_compacted()));
         if let Some(lost) = lost.or(skipped.or(unexplained).map(|from| from..Offset::MAX)) {
             self.warn(format!("records are missing or damaged from offset {} on", lost.start));
             self.report.lost_from = Some(lost.start);

@@ -226,10 +226,17 @@ impl Log {
             return Ok(Vec::new());
         };
         let index = segment_of(segments, slice.first_offset);
-        let end = range.position + u64::from(range.length);
-        let behind = match segments.get(index) {
-            Some(segment) => segment.index.after(end)?,
-            None => None,
+        let has_aborted = |segment: &Arc<Segment>| segment.txn_index.file.count() > 0;
+        let Some(segment) = segments
+            .get(index)
+            .filter(|_| segments.iter().skip(index).any(has_aborted))
+        else {
+            return Ok(Vec::new());
+        };
+        let behind = match segment.index.after(range.position + u64::from(range.length))? {
+            // A damaged entry could end the range too early.
+            Some(entry) if segment.is_batch_at(&*segment.file()?, &entry)? => Some(entry),
+            _ => None,
         };
         let next = segments.get(index + 1).map(|next| next.base_offset);
         let until = behind.map(|entry| entry.last_offset).or(next);

@@ -55,9 +55,16 @@ pub struct Flushed {
     pub is_dense: bool,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
+    /// Whether a batch with a wrong leader epoch is kept. It is if it cannot be copied again, and no power failure can have
+    /// brought back truncated batches.
+    pub ignores_epochs: bool,
 }
 
 impl Flushed {
+    fn may_follow(self, before: &BatchHeader, next: &BatchHeader) -> bool {
+        before.agrees_with(next) || (self.ignores_epochs && before.next_offset() == next.base_offset)
+    }
+
     /// Whether deleted records may be unflushed, too. A lower recovery point counts as the log start offset.
     pub fn may_end_earlier(self) -> bool {
         self.recovery_point == self.log_start
@@ -439,7 +446,7 @@ fn scan(source: Source<'_>, settings: &LogSettings, replay: &mut Replay) -> io::
             Scanned::Batch { position, header } if scan.is_intact(position, &header)? => {
                 let agreed = pending
                     .replace((position, header))
-                    .filter(|(_, before)| before.agrees_with(&header));
+                    .filter(|(_, before)| flushed.may_follow(before, &header));
                 outcome.take(source, agreed, replay)?;
             }
             Scanned::End => break,

@@ -138,6 +138,8 @@ pub struct Log {
     pub(super) power_failed_at: AtomicI64,
     /// Whether missing or damaged records were found, at the start or since.
     pub(super) has_lost_records: AtomicBool,
+    /// See `segment_list.rs`.
+    pub(super) has_segment_list: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
     /// is being copied to another log dir, the copy must be truncated, too.
     cut_at: AtomicI64,
@@ -169,8 +171,6 @@ pub(crate) struct Writer {
     /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
-    /// The base offset of the latest segment that this process began after a gap.
-    pub last_gap: Option<Offset>,
     pub spares: Spares,
 }
 
@@ -277,7 +277,6 @@ impl Log {
             set_aside: Vec::new(),
             folder_changed: true,
             flushing_to: from.recovery_point,
-            last_gap: None,
             spares: Spares::default(),
         };
         let dir = place.kept.as_ref().and_then(|kept| kept.dir.upgrade());
@@ -305,6 +304,7 @@ impl Log {
             is_follower: AtomicBool::new(false),
             power_failed_at: AtomicI64::new(NO_TIMESTAMP),
             has_lost_records: AtomicBool::new(false),
+            has_segment_list: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
             recovery_point: AtomicI64::new(from.recovery_point),
             last_flush: AtomicI64::new(from.now),

@@ -3,13 +3,20 @@
 //! In other logs, a missing segment leaves a gap between the offsets. In a compacted log such gaps are normal. The list
 //! is written before the recovery point passes a new segment, and before compaction removes or empties one. So it may also name
 //! segments that are gone for a good reason, but only below the log start offset or from the recovery point on.
-//! A log that is not compacted any more gets a list if it copies gaps from its leader.
+//!
+//! The file is never removed, only emptied. So it also tells that a log may have gaps, whatever `cleanup.policy` says today.
 
+use crate::log::replica::{Log, Writer};
 use crate::storage::folder::{Folder, SEGMENTS};
-use crate::storage::replace::{read_if_small, remove_if_there, replace};
+use crate::storage::replace::{overwrite, read_if_small, rename_if_there, replace, sync_folder};
 use crate::storage::segment::Segment;
+use ottla_base::blocking::may_take_long;
+use ottla_base::locks::atomic::Ordering;
+use ottla_base::record::validate::Rejection;
+use ottla_base::system::crash_point;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
@@ -47,15 +54,64 @@ pub(super) fn read(folder: &Folder) -> io::Result<Option<SegmentList>> {
     Ok(read_if_small(&folder.named(SEGMENTS), MAX_BYTES)?.and_then(decode))
 }
 
-/// Replaces the list, and flushes it. A log with a single segment has no gaps between segments, and needs no list.
+/// Replaces the list, and flushes it.
 pub(super) fn write(folder: &Folder, list: &SegmentList) -> io::Result<()> {
-    let path = folder.named(SEGMENTS);
-    if list.len() < 2 {
-        return remove_if_there(&path);
-    }
     let lines = list
         .iter()
         .map(|(base, is_empty)| format!("{base}{}\n", if *is_empty { EMPTY } else { "" }));
     let text: String = lines.chain([END.into()]).collect();
-    replace(&path, text.as_bytes(), true)
+    replace(&folder.named(SEGMENTS), text.as_bytes(), true)
+}
+
+impl Log {
+    /// Whether compaction may have left gaps in this log, here or on the replica from which it was copied.
+    pub(super) fn was_compacted(&self) -> bool {
+        self.settings().batches.compacted || self.has_list() || self.cleaned_to().is_some()
+    }
+
+    /// Stores that the leader has compacted its log.
+    pub fn note_compacted(&self) -> Result<(), Rejection> {
+        self.guarded(self.allow_gaps(&mut self.writer()))
+    }
+
+    /// Call this before the log gets a gap. It creates the file, and the next flush writes the list into it.
+    pub(super) fn allow_gaps(&self, writer: &mut Writer) -> io::Result<()> {
+        if self.has_list() || self.settings().forbids_gaps {
+            return Ok(());
+        }
+        crash_point::before_opening()?;
+        // A flush may have written the list just now, so the file is not truncated.
+        File::options()
+            .append(true)
+            .create(true)
+            .open(self.folder.named(SEGMENTS))?;
+        may_take_long(|| sync_folder(&self.path()))?;
+        self.has_segment_list.store(true, Ordering::Release);
+        writer.folder_changed = true;
+        Ok(())
+    }
+
+    /// Writes the list if the log needs one. The caller holds the lock `flushing`, so that an older list cannot replace a newer one.
+    pub(super) fn list_segments(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
+        if self.has_list() || (self.was_compacted() && segments.len() > 1) {
+            self.has_segment_list.store(true, Ordering::Release);
+            write(&self.folder, &of(segments))?;
+        }
+        Ok(())
+    }
+
+    /// Call this before all segments are removed.
+    pub(super) fn clear_segment_list(&self) -> io::Result<()> {
+        if self.has_list() {
+            // `replace` would use the same temporary file as a flush that is under way.
+            let empty = self.folder.named(&format!("{SEGMENTS}.empty.tmp"));
+            overwrite(&empty, &[])?;
+            rename_if_there(&empty, &self.folder.named(SEGMENTS))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_list(&self) -> bool {
+        self.has_segment_list.load(Ordering::Acquire)
+    }
 }

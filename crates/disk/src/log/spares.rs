@@ -20,6 +20,7 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -31,7 +32,7 @@ use tracing::warn;
 const WINDOW: usize = 64 << 10;
 
 /// Spares must leave this share of the disk free.
-const FREE_PERCENT: u64 = 10;
+const FREE_PERCENT: u64 = 2;
 
 /// The spare segments of one log.
 #[derive(Debug, Default)]
@@ -69,25 +70,13 @@ enum Wanted {
     Below(Offset),
     /// Only the batch with this base offset.
     Batch(Offset),
-    /// Only the next batch, unless it belongs to a transaction.
-    NextPlain,
+    /// Like `Below`, but there may be gaps between them.
+    SparseBelow(Offset),
     /// All intact batches.
     All,
 }
 
 impl Wanted {
-    /// `None` if nothing may be taken. In a compacted log, a spare may have deleted records, and aborted ones whose marker the
-    /// leader has removed. So as little as possible is taken, and most gaps are no holes at all.
-    fn of(undelivered: Undelivered, is_compacted: bool) -> Option<Wanted> {
-        match (undelivered, is_compacted) {
-            (Undelivered::Below(next), false) => Some(Wanted::Below(next)),
-            (Undelivered::Batch(_) | Undelivered::Unknown, false) => Some(Wanted::Below(Offset::MAX)),
-            (Undelivered::Below(_), true) => None,
-            (Undelivered::Batch(base), true) => Some(Wanted::Batch(base)),
-            (Undelivered::Unknown, true) => Some(Wanted::NextPlain),
-        }
-    }
-
     /// The first offset to look for, if the log ends at `end`.
     fn start(self, end: Offset) -> Offset {
         if let Wanted::Batch(base) = self {
@@ -104,7 +93,7 @@ impl Wanted {
             && match self {
                 Wanted::Below(until) => header.base_offset == end && header.next_offset() <= until,
                 Wanted::Batch(base) => header.base_offset == base,
-                Wanted::NextPlain => !header.is_transactional() && (header.base_offset == end || !next.follows_damage),
+                Wanted::SparseBelow(until) => header.next_offset() <= until,
                 Wanted::All => true,
             }
     }
@@ -125,18 +114,18 @@ pub(super) fn parse(base: Offset, suffix: &str) -> Option<Range<Offset>> {
 impl Log {
     /// Like `truncate_to`, for records that will be fetched again. They are kept as spares.
     pub fn truncate_to_copy(&self, from: Offset, now: Timestamp) -> Result<(), Rejection> {
-        self.keep_spares(from, now);
+        self.keep_spares(from, from, now);
         self.truncate_to(from, now)
     }
 
     /// Like `truncate_fully_and_start_at`, for a log that will be fetched again. Its records are kept as spares.
     pub fn truncate_fully_to_copy(&self, start: Offset, now: Timestamp) -> Result<(), Rejection> {
-        self.keep_spares(start, now);
+        self.keep_spares(start, Offset::MIN, now);
         self.truncate_fully_and_start_at(start, now)
     }
 
-    /// If a spare cannot be made, the log is copied without it.
-    fn keep_spares(&self, from: Offset, now: Timestamp) {
+    /// Keeps the records from `from` on, before the log is truncated to `cut`. If a spare cannot be made, the log is copied without it.
+    fn keep_spares(&self, from: Offset, cut: Offset, now: Timestamp) {
         // A spare that is about to be deleted may have the name of a new one.
         let _ = self.delete_expired_files(now);
         let (segments, log_end) = (self.segments(), self.end_offset());
@@ -145,7 +134,7 @@ impl Log {
             if end <= from.max(segment.base_offset) || !holds(Rule::KeepSpares) {
                 continue;
             }
-            if let Err(error) = self.keep_spare(segment, from..end) {
+            if let Err(error) = self.keep_spare(segment, from..end, cut) {
                 warn!("{} cannot be kept as a spare: {error}", segment.log_path().display());
             }
         }
@@ -153,7 +142,7 @@ impl Log {
         (spares.searched_at, spares.stopped_at) = (None, None);
     }
 
-    fn keep_spare(&self, segment: &Segment, wanted: Range<Offset>) -> io::Result<()> {
+    fn keep_spare(&self, segment: &Segment, wanted: Range<Offset>, cut: Offset) -> io::Result<()> {
         let first = segment.locate(wanted.start, segment.size()).ok().flatten();
         let first = first.filter(|(_, header)| header.base_offset <= wanted.start);
         let (position, start) = first.map_or((0, segment.base_offset), |(at, header)| (at, header.base_offset));
@@ -163,7 +152,7 @@ impl Log {
             return Ok(());
         }
         crash_point::reached();
-        if wanted.start < segment.base_offset {
+        if cut < segment.base_offset && position == 0 {
             fs::hard_link(segment.log_path(), &path)?;
         } else if !self.has_room_for(segment.size() - position) {
             return Err(io::ErrorKind::StorageFull.into());
@@ -181,24 +170,42 @@ impl Log {
     /// Continues a follower's log from a spare, because the leader cannot deliver the next records. Returns whether the log
     /// has grown.
     pub fn append_spare(&self, undelivered: Undelivered, leader_epoch: LeaderEpoch, now: Timestamp) -> bool {
-        let Some(wanted) = Wanted::of(undelivered, self.settings().batches.compacted) else {
+        // Most gaps of a compacted log are no holes.
+        if matches!(undelivered, Undelivered::Below(_)) && self.settings().batches.compacted {
             return false;
-        };
+        }
         let end = self.end_offset();
-        let (mut files, bookmark) = {
+        let bookmark = {
             let spares = &mut self.writer().spares;
             if spares.searched_at.replace(end) == Some(end) {
                 return false;
             }
-            (
-                spares.files.clone(),
-                spares.stopped_at.take().filter(|at| at.next_offset == end),
-            )
+            spares.stopped_at.take().filter(|at| at.next_offset == end)
         };
-        files.retain(|offsets| offsets.contains(&wanted.start(end)));
-        for file in files.iter().take_while(|_| self.end_offset() == end) {
+        let position_in = |file: &Range<Offset>| {
             let bookmark = bookmark.as_ref().filter(|at| at.file == *file);
-            self.append_from(file, bookmark.map_or(0, |at| at.position), wanted, leader_epoch, now);
+            bookmark.map_or(0, |at| at.position)
+        };
+        // In a compacted log, a spare may have deleted records, and aborted ones whose marker the leader has removed. So as little
+        // as possible is taken.
+        let wanted = match undelivered {
+            Undelivered::Below(next) => Wanted::Below(next),
+            _ if !self.was_compacted() => Wanted::Below(Offset::MAX),
+            Undelivered::Batch(base) => Wanted::Batch(base),
+            Undelivered::Unknown => match self.end_of_next_transactions(position_in, leader_epoch) {
+                Ok(Some(until)) => Wanted::SparseBelow(until),
+                Ok(None) | Err(_) => return false,
+            },
+        };
+        for file in self.sorted_spares() {
+            let reached = self.end_offset();
+            let is_needed = match wanted {
+                Wanted::SparseBelow(until) => file.start.max(reached) < file.end.min(until),
+                _ => reached == end && file.contains(&wanted.start(end)),
+            };
+            if is_needed {
+                self.append_from(&file, position_in(&file), wanted, leader_epoch, now);
+            }
         }
         let has_grown = self.end_offset() > end;
         if has_grown {
@@ -212,6 +219,49 @@ impl Log {
             );
         }
         has_grown
+    }
+
+    /// The offset after the next batch in the spares. If that batch belongs to a transaction, this is the first offset at which it
+    /// and all that began meanwhile have ended, because the leader may have removed their markers. `None` if the spares
+    /// end or are damaged before that.
+    fn end_of_next_transactions(
+        &self,
+        position_in: impl Fn(&Range<Offset>) -> u64,
+        epoch: LeaderEpoch,
+    ) -> io::Result<Option<Offset>> {
+        let (mut from, mut open) = (self.end_offset(), HashSet::new());
+        for offsets in self.sorted_spares() {
+            if !offsets.contains(&from) {
+                continue;
+            }
+            let [path, _] = self.spare_paths(&offsets);
+            let file = File::open(path)?;
+            let (mut passed, length) = (position_in(&offsets), file.metadata()?.len());
+            let mut scan = Scan::new(&file, passed, length, offsets.start, WINDOW);
+            while let Some(next) = next_intact(&mut scan, offsets.start, |_| true)? {
+                let header = next.header;
+                passed = scan.position();
+                if header.next_offset() <= from {
+                    continue;
+                }
+                if !self.fits(&header, &offsets, epoch) || (next.follows_damage && header.base_offset > from) {
+                    return Ok(None);
+                }
+                if header.is_control() {
+                    open.remove(&header.producer_id);
+                } else if header.is_transactional() {
+                    open.insert(header.producer_id);
+                }
+                from = header.next_offset();
+                if open.is_empty() {
+                    return Ok(Some(from));
+                }
+            }
+            if passed == length {
+                from = offsets.end;
+            }
+        }
+        Ok(None)
     }
 
     /// Where the spares end, if that is beyond the end of the log.
@@ -325,7 +375,7 @@ impl Log {
                     position: scan.position(),
                     next_offset: next.header.next_offset(),
                 });
-                if matches!(wanted, Wanted::Batch(_) | Wanted::NextPlain) {
+                if matches!(wanted, Wanted::Batch(_)) {
                     break;
                 }
             }

@@ -5,9 +5,9 @@ use crate::log::read::ReadError;
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::start;
 use crate::storage::checkpoint::TopicPartition;
+use crate::storage::replace;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::{Segment, SegmentError};
-use crate::storage::{folder, replace};
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, Timestamp};
@@ -153,8 +153,8 @@ impl Log {
         // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to
         // disappear.
         // The checkpoint of `cleaned_to` may have been lost, so any closed segment may be compacted.
-        let may_be_compacted = kept < segments.len() && self.settings().batches.compacted;
-        if may_be_compacted || self.cleaned_to().is_some_and(|cleaned_to| end < cleaned_to) {
+        let may_be_compacted = kept < segments.len() && self.was_compacted();
+        if may_be_compacted || self.is_compacted_beyond(end) {
             // The remaining snapshots may have transactions as open whose markers compaction has removed.
             self.remove_snapshots()?;
         }
@@ -255,7 +255,7 @@ impl Log {
         self.forget_flushed(writer, offset)?;
         self.forget_extent();
         let segments = self.segments();
-        remove_if_there(&self.folder.named(folder::SEGMENTS))?;
+        self.clear_segment_list()?;
         // A replica that was just created has no records that could reappear, so no flush is needed.
         match &*segments {
             [only] if only.size() == 0 && only.base_offset <= offset => only.remove()?,

@@ -201,6 +201,7 @@ impl Partition {
                 "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                 self.topic, self.index
             );
+            log.note_compacted()?;
             may_take_long(|| log.truncate_fully_to_copy(start, now))?;
             return Ok(true);
         }
@@ -277,14 +278,21 @@ impl Partition {
     /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require
     /// more.
     pub fn cut_diverging(&self, epoch: LeaderEpoch, theirs: Diverging, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |Held { log, .. }| {
+        self.change(epoch, now, |held| {
+            let log = &held.log;
             let own = log.epoch_end_offset(theirs.epoch);
             // The end of the log is the upper limit, because a truncation cannot add records.
             let at = parting(own, theirs).min(log.end_offset());
             if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
                 return self.begin_anew(log, epoch, at, now);
             }
-            log.truncate_to(at, now)
+            let was_compacted = at < log.end_offset() && log.is_compacted_beyond(at);
+            log.truncate_to(at, now)?;
+            // After an unclean election, the removed records may have replaced earlier ones that the leader still has.
+            if was_compacted && !held.may_be_elected && from_negative(theirs.log_start).is_none() {
+                log.truncate_fully_to_copy(log.log_start(), now)?;
+            }
+            Ok(())
         })
     }
 
@@ -410,6 +418,18 @@ pub(super) fn start_for_followers(log: &Log, start: Offset) -> Offset {
         None => start,
         Some(from) if log.has_lost_records() => as_negative(start.min(from)),
         Some(from) => start.min(from),
+    }
+}
+
+/// The offset from which a leader reads for a follower that asks for `offset`. Lost first segments are passed like any other hole.
+/// After OFFSET_OUT_OF_RANGE, the follower would delete the part of them that it has.
+pub(super) fn past_lost_beginning(log: &Log, offset: Offset) -> Offset {
+    let start = log.log_start();
+    let is_lost = offset < start && log.doubtful_from().is_some_and(|from| from <= offset);
+    if is_lost && log.has_lost_records() && start < log.end_offset() {
+        start
+    } else {
+        offset
     }
 }
 

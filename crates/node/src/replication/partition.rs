@@ -11,7 +11,7 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::comparing::Comparison;
 use crate::replication::damage::LastFetched;
-use crate::replication::following::{FollowerMemory, start_for_followers};
+use crate::replication::following::{FollowerMemory, past_lost_beginning, start_for_followers};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::session::FetchPartition;
@@ -491,8 +491,9 @@ impl Partition {
         };
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
-        let mut answer = offsets_of(&log);
+        let (mut answer, mut from) = (offsets_of(&log), wanted.offset);
         if reading.follower.is_some() {
+            from = past_lost_beginning(&log, from);
             answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
         }
         if let Some(diverging) = divergence(&log, wanted)? {
@@ -500,7 +501,7 @@ impl Partition {
             return Ok(answer);
         }
         let upto = offset_upto(&log, reading.upto);
-        let slice = log.read(wanted.offset, reading.max_bytes, reading.at_least_one, upto);
+        let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
         let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
         let is_stuck = |range| self.is_stuck_at_damage(&log, wanted.offset, range);
         // A follower that catches up would take a wrong offset for a gap. Those in the ISR fetch from the high watermark on.

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 /// The last batch that a producer has written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastOf {
-    /// Last offset of its last data batch. `None` if it has written none since its last transaction marker.
+    /// Last offset of its last committed data batch. `None` if it has none since its last transaction marker.
     pub data_offset: Option<Offset>,
     pub epoch: ProducerEpoch,
 }

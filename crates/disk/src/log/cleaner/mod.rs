@@ -457,13 +457,17 @@ fn write_batch(
 }
 
 impl Log {
-    /// The last batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
-    /// the log.
+    /// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
+    /// the log, also after a truncation.
     fn last_of_producers(&self) -> HashMap<ProducerId, LastOf> {
         let writer = self.writer();
         let last = |(id, producer): (ProducerId, &crate::log::producers::Producer)| {
+            let committed = producer
+                .batches
+                .iter()
+                .rfind(|batch| batch.last_offset < self.high_watermark());
             let last = LastOf {
-                data_offset: producer.batches.back().map(|batch| batch.last_offset),
+                data_offset: committed.map(|batch| batch.last_offset),
                 epoch: producer.epoch,
             };
             (id, last)

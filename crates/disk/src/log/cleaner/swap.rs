@@ -32,7 +32,7 @@ impl Log {
             let Some(place) = place.filter(|_| self.usable().is_ok()) else {
                 return self.guarded(cleaned.discard()).map(|()| false);
             };
-            let folder = match self.prepare_swap(old, &cleaned) {
+            let folder = match self.prepare_swap(&mut writer, old, &cleaned) {
                 Ok(folder) => folder,
                 Err(error) => return self.guarded(cleaned.discard().and(Err(error))),
             };
@@ -46,12 +46,14 @@ impl Log {
 
     /// Does everything that needs a new file descriptor, and returns the open folder. If there is none left, the log stays
     /// online, so the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
-    fn prepare_swap(&self, old: &[Arc<Segment>], cleaned: &CleanedSegment) -> io::Result<File> {
+    fn prepare_swap(&self, writer: &mut Writer, old: &[Arc<Segment>], cleaned: &CleanedSegment) -> io::Result<File> {
+        let had_list = self.has_list();
+        self.allow_gaps(writer)?;
         let folder = replace::open(&self.path())?;
         let is_empty = cleaned.size() == 0;
         // The compacted segment gets the base offset of the first one that it replaces.
         if let Some((first, merged)) = old.split_first()
-            && (is_empty || !merged.is_empty())
+            && (is_empty || !merged.is_empty() || !had_list)
         {
             let mut list = segment_list::of(&self.segments());
             list.retain(|base, _| merged.iter().all(|segment| segment.base_offset != *base));

@@ -97,7 +97,7 @@ impl Opening<'_> {
             orphaned
         } else if self.how.extent_at_stop.is_some() && !self.has_shrunk(inventory.bytes()) {
             // Compaction may have emptied the first segment. Without it, the log would begin later although no byte is missing.
-            (self.settings.batches.compacted && first.is_some_and(|first| first > begins)).then_some(self.how.log_start)
+            (self.was_compacted() && first.is_some_and(|first| first > begins)).then_some(self.how.log_start)
         } else if first.is_none_or(|first| first > begins) {
             Some(self.how.log_start)
         } else {
@@ -114,7 +114,7 @@ impl Opening<'_> {
     pub(super) fn look_for_listed_segments(&mut self, inventory: &Inventory) -> io::Result<()> {
         // After a clean shutdown of Kafka, the list may be outdated.
         let is_from_kafka = self.how.may_be_from_kafka();
-        if !self.how.replicated || is_from_kafka || self.listed.is_none() || !self.settings.batches.compacted {
+        if !self.how.replicated || is_from_kafka {
             return Ok(());
         }
         let flushed = self.how.log_start..self.how.recovery_point;
@@ -159,11 +159,10 @@ impl Opening<'_> {
         // where they were.
         let listed = |segment: &Segment| self.listed.as_ref()?.get(&segment.base_offset).copied();
         let last_listed = self.listed.as_ref().and_then(|listed| listed.keys().next_back());
-        let was_compacted = self.settings.batches.compacted || self.are_listed_neighbours(closed, next);
         match self.how.extent_at_stop {
             _ if has_shrunk => Ok(next.base_offset),
             Some(_) => Ok(closed.base_offset),
-            None if !was_compacted => Ok(next.base_offset),
+            None if !self.was_compacted() => Ok(next.base_offset),
             // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
             // even if that causes a needless copy.
             None if next.base_offset > self.how.recovery_point => Ok(next.base_offset),
@@ -174,12 +173,5 @@ impl Opening<'_> {
             None if last_listed == Some(&closed.base_offset) => Ok(next.base_offset),
             None => closed.indexed_end(),
         }
-    }
-
-    /// Whether the list of segments has these two, and none between them.
-    fn are_listed_neighbours(&self, closed: &Segment, next: &Segment) -> bool {
-        let (first, last) = (closed.base_offset, next.base_offset);
-        let between = self.listed.iter().flat_map(|listed| listed.range(first..=last));
-        between.map(|(base, _)| *base).eq([first, last])
     }
 }

@@ -686,3 +686,44 @@ fn the_minimum_lag_protects_records_without_a_timestamp() {
     world.now += 60_001;
     assert_eq!(world.dirt().first_uncleanable, 1);
 }
+
+#[test]
+fn copied_gaps_are_no_losses_after_a_power_failure_although_the_topic_is_not_compacted_any_more() {
+    let mut world = World::small_segments();
+    for base_offset in (0..400).step_by(10) {
+        let spec = BatchSpec {
+            base_offset,
+            leader_epoch: 0,
+            ..BatchSpec::default()
+        };
+        world
+            .log
+            .append_as_follower(&record(spec, "key", Some("value")), 0, NOW)
+            .unwrap();
+    }
+    world.crash();
+    assert_eq!(world.records().len(), 40);
+    world.log.flush(Offset::MAX, NOW).unwrap();
+    world.reopen(
+        false,
+        Known {
+            replicated: true,
+            ..world.known()
+        },
+    );
+    assert_eq!(world.log.doubtful_from(), None);
+}
+
+#[test]
+fn a_retry_is_recognized_after_its_batch_was_compacted_and_the_next_one_truncated() {
+    let world = compacted();
+    let first = record(spec(7, 0, false), "key", Some("old"));
+    world.append(&first).unwrap();
+    world.put("key", Some("new"));
+    world.log.roll(NOW).unwrap();
+    let uncommitted = record(spec(7, 1, false), "other", Some("value"));
+    world.log.append(&uncommitted, &How::client(0), NOW).unwrap();
+    world.roll_and_clean();
+    world.log.truncate_to(2, NOW).unwrap();
+    assert!(world.append(&first).unwrap().duplicate);
+}

@@ -612,3 +612,56 @@ fn leader_epochs_of_truncated_records_do_not_return_after_a_power_failure() {
         [1, 3, 3, 4, 6].map(Some)
     );
 }
+
+#[test]
+fn a_wrong_entry_of_the_offset_index_hides_no_aborted_transaction() {
+    let world = World::with(|settings| settings.index_interval_bytes = 1);
+    world.fill(3);
+    world.append(&transactional(7, 0, 0)).unwrap();
+    world
+        .log
+        .append(&marker(7, 0, false), &How::coordinator(0), NOW)
+        .unwrap();
+    world.fill(3);
+    let path = world.path("00000000000000000000.index");
+    let mut index = std::fs::read(&path).unwrap();
+    index.chunks_mut(8).take(7).for_each(|entry| entry[3] &= !4);
+    std::fs::write(path, index).unwrap();
+    let slice = world.log.read(0, 10_000, true, 5).unwrap();
+    assert_eq!(world.log.aborted_in(&slice, 0).unwrap().len(), 1);
+}
+
+#[test]
+fn a_recovery_point_beyond_the_end_of_a_killed_log_is_ignored() {
+    let mut world = World::new();
+    world.fill(3);
+    let known = Known {
+        extent_at_stop: Some(world.log.current_extent()),
+        ..Known::flushed_to(7, 3)
+    };
+    world.reopen(false, known);
+    world.fill(1);
+    assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 3]);
+}
+
+#[test]
+fn an_only_replica_keeps_intact_batches_around_a_wrong_leader_epoch() {
+    for wrong in [1, 7] {
+        let mut world = World::new();
+        let batch = batch(&[NOW], 100);
+        for _ in 0..4 {
+            world.log.append(&batch, &How::client(3), NOW).unwrap();
+        }
+        let path = world.path("00000000000000000000.log");
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[2 * batch.len() + 15] = wrong;
+        std::fs::write(path, bytes).unwrap();
+        let known = Known {
+            extent_at_stop: Some(world.log.current_extent()),
+            ..world.known()
+        };
+        world.reopen(false, known);
+        assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 3], "{wrong}");
+        assert_eq!(world.log.latest_epoch(), Some(3), "{wrong}");
+    }
+}

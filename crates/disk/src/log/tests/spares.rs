@@ -204,3 +204,48 @@ fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_re
         assert_eq!(offsets, expected, "{undelivered:?}");
     }
 }
+
+#[test]
+fn a_compacted_log_takes_a_transaction_from_its_spares_together_with_the_marker() {
+    let world = compacted();
+    for producer in [7, 8] {
+        world
+            .append(&record(spec(producer, 0, true), "key", Some("value")))
+            .unwrap();
+    }
+    world.log.roll(NOW).unwrap();
+    for (producer, commit) in [(7, true), (8, false)] {
+        world
+            .log
+            .append(&marker(producer, 0, commit), &How::coordinator(0), NOW)
+            .unwrap();
+    }
+    let transactions = world.all_batches();
+    world.put("later", Some("value"));
+    world.log.truncate_fully_to_copy(0, NOW).unwrap();
+    world.log.append_spare(Undelivered::Unknown, 0, NOW);
+    assert_eq!(world.all_batches(), transactions);
+}
+
+#[test]
+fn a_log_that_was_once_compacted_takes_only_the_damaged_batch_from_a_spare() {
+    let mut world = compacted();
+    world.put("damaged on the leader", Some("value"));
+    world.put("deleted on the leader", Some("value"));
+    world.roll_and_clean();
+    world.set(|settings| settings.batches.compacted = false);
+    world.log.truncate_fully_to_copy(0, NOW).unwrap();
+    world.restart();
+    world.log.append_spare(Undelivered::Batch(0), 0, NOW);
+    assert_eq!(world.log.end_offset(), 1);
+}
+
+#[test]
+fn spares_are_kept_on_a_disk_that_is_95_percent_full() {
+    let (world, _) = cut_log();
+    let (total, free) = disk_space(&world.log.path()).unwrap();
+    world
+        .log
+        .make_room_for(free.saturating_sub(total / 20), &mut world.log.writer());
+    assert!(world.log.append_spare(Undelivered::Unknown, 0, NOW));
+}

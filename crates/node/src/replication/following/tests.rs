@@ -10,7 +10,7 @@ use ottla_base::system::Scratch;
 use ottla_base::types::Uuid;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
-use ottla_disk::log::{LogLocation, LogSettings};
+use ottla_disk::log::{LogLocation, LogSettings, OpenHow};
 use std::sync::Arc;
 
 const OWN: NodeId = 1;
@@ -514,4 +514,34 @@ fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed
     assert!(partition.append_fetched(1, &fetched(2), 0).is_err());
     assert_eq!(partition.log().end_offset(), 3);
     assert!(partition.standing(1).is_err());
+}
+
+#[test]
+fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
+    for (cleaned_to, log_start, end) in [(1, 0, 1), (2, 0, 0), (2, as_negative(0), 1)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, true);
+        let log = partition.log();
+        log.append_as_follower(&record_of_epoch(1, 0), 0, 0).unwrap();
+        let how = OpenHow {
+            clean: false,
+            recovery_point: 2,
+            log_start: 0,
+            high_watermark: 2,
+            replicated: true,
+            extent_at_stop: None,
+            is_own: true,
+            cleaned_to: Some(cleaned_to),
+            now: 0,
+        };
+        let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
+        let reopen = || Log::open(place, log.settings(), &how).map(|(log, _)| Some(Arc::new(log)));
+        partition.replace_log(reopen).unwrap();
+        let theirs = Diverging {
+            epoch: 0,
+            end: 1,
+            log_start,
+        };
+        assert_eq!(partition.cut_diverging(1, theirs, 0).unwrap().end, end);
+    }
 }
