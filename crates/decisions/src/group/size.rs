@@ -4,7 +4,7 @@ use crate::group::records::Record;
 use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_base::machine::Written;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, room_before_compression};
+use ottla_base::record::compress::{Codec, Compression, room_before_compression};
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 
@@ -70,18 +70,28 @@ fn unsigned_varint(value: usize) -> usize {
 /// Maximum number of bytes that the records of one command may take.
 pub fn most(world: &CoordinatorInputs) -> usize {
     let limit = world.largest_batch(TOPIC).saturating_sub(HEADER);
-    let of_topic = world.image.topic_value(TOPIC, "compression.type");
-    let is_compressed = offsets_compression(&world.config).codec != Codec::None
-        || of_topic.is_some_and(|name| !["producer", "uncompressed"].contains(&name));
-    if is_compressed {
+    if compressions(world).any(|compression| compression.codec != Codec::None) {
         room_before_compression(limit)
     } else {
         limit
     }
 }
 
+/// The coordinator compresses a batch, and the log does so again if the topic has a codec of its own. It must fit both times.
+fn compressions(world: &CoordinatorInputs) -> impl Iterator<Item = Compression> {
+    let of_topic = match world.image.topic_value(TOPIC, "compression.type") {
+        Some("uncompressed") => Some(Codec::None),
+        name => (1..).map_while(Codec::from_id).find(|codec| Some(codec.name()) == name),
+    };
+    std::iter::once(offsets_compression(&world.config)).chain(of_topic.map(Compression::of))
+}
+
 /// Whether these records fit into one batch once they are compressed. Some room is left for small records that follow them.
 pub fn fit_compressed(records: &[Record], world: &CoordinatorInputs) -> bool {
+    compressions(world).all(|compression| fit_with(compression, records, world))
+}
+
+fn fit_with(compression: Compression, records: &[Record], world: &CoordinatorInputs) -> bool {
     let mut batch = BatchBuilder::new(BatchSpec::default());
     for record in records {
         let Ok((key, value)) = record.encode() else {
@@ -89,7 +99,7 @@ pub fn fit_compressed(records: &[Record], world: &CoordinatorInputs) -> bool {
         };
         batch.push(world.now, Some(&key), value.as_deref(), &[]);
     }
-    batch.finish(offsets_compression(&world.config)).len() <= most(world) / 16 * 15
+    batch.finish(compression).len() <= most(world) / 16 * 15
 }
 
 #[cfg(test)]

@@ -369,6 +369,21 @@ fn too_large_offset_commits_are_refused_and_large_cleanups_are_split() {
         let configs = [("message.max.bytes", "10000"), ("offsets.topic.compression.codec", "1")];
         assert_eq!(Driver::with(&configs).commit_with(9, many(count, "g")), expected);
     }
+    let mut recompressed = Driver::with(&[("message.max.bytes", "10000"), ("offsets.topic.compression.codec", "1")]);
+    let mut cluster = crate::metadata::testing::Cluster::default();
+    cluster.topic_with_id("t", Uuid::ONE, &[&[1][..]; 1_000]);
+    cluster.topic_with_id("__consumer_offsets", Uuid([9; 16]), &[&[1]]);
+    cluster.write(ottla_schema::config_record::ConfigRecord {
+        resource_type: 2,
+        resource_name: "__consumer_offsets".into(),
+        name: "compression.type".into(),
+        value: Some("uncompressed".into()),
+    });
+    recompressed.world.image = cluster.image().into();
+    assert_eq!(
+        recompressed.commit_with(9, many(1_000, "g")),
+        ErrorCode::UnknownServerError
+    );
     let wide = Driver::new().world.config;
     let narrow = std::mem::replace(&mut driver.world.config, wide);
     assert_eq!(driver.commit_with(9, many(1_000, "g")), ErrorCode::None);
