@@ -1,11 +1,16 @@
 //! Changes dynamic configs in a simulated cluster.
 
 use crate::client::Client;
+use crate::history::History;
+use crate::topics::{LATEST, PARTS};
+use ottla_base::system::simulated::chance;
 use ottla_schema::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 // Resource types.
@@ -35,5 +40,19 @@ pub async fn set_config(resource_type: i8, resource_name: &str, name: &str, valu
             return;
         }
         sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Turns compaction off and on again, so that logs have gaps although their topic is not compacted.
+pub async fn keep_switching_compaction(history: Arc<History>, stop: watch::Receiver<bool>) {
+    for policy in ["delete", "compact"].into_iter().cycle() {
+        sleep(Duration::from_millis(3_000 + chance::below(12_000))).await;
+        if *stop.borrow() {
+            return;
+        }
+        for topic in [&LATEST, &PARTS] {
+            set_config(TOPIC, topic.name, "cleanup.policy", policy).await;
+        }
+        history.note(format_args!("cleanup.policy is now {policy}"));
     }
 }

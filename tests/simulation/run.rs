@@ -4,6 +4,7 @@ use crate::admins::Admin;
 use crate::again::Recreator;
 use crate::cluster::{CLIENTS, Cluster, Shape, brokers, is_alone, losses, nodes};
 use crate::committers::Committer;
+use crate::configs::keep_switching_compaction;
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
 use crate::faults::Faults;
@@ -131,7 +132,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         let cluster = Arc::new(Cluster::new(history.clone(), (!loud).then_some(LevelFilter::OFF)));
         // Clients need a host, too, because links between hosts can be cut.
         let clients = hosts::boot(CLIENTS);
-        let life = live(cluster, history.clone(), story);
+        let life = live(cluster, history.clone(), story, seed);
         if clients.run(life).await.is_err() {
             history.wrong("the run broke off");
         }
@@ -206,7 +207,7 @@ fn folder(seed: u64) -> PathBuf {
     folder
 }
 
-async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story>) {
+async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story>, seed: u64) {
     let quorum = Arc::new(QuorumChecks::new(history.clone()));
     wiretap::listen(quorum.clone());
     nodes().iter().for_each(|node| cluster.start(*node));
@@ -224,6 +225,12 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     }
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
+    if seed % 11 >= 7 && Focus::of_this_run() == Focus::Partitions {
+        clients.add(
+            "policy".into(),
+            keep_switching_compaction(history.clone(), stopping.clone()),
+        );
+    }
     let (leave, leaving) = watch::channel(false);
     let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
     // Runs on the clients' host, so that it survives faults until it is aborted.
