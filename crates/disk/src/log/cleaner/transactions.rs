@@ -4,14 +4,14 @@ use crate::storage::txn_index::AbortedTxn;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::control::ControlType;
 use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{Offset, ProducerId};
+use ottla_base::types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, HashMap};
 
 /// The transactions at the cleaner's current position in the log.
 #[derive(Default)]
 pub struct Transactions {
-    /// Transactions that are not known as aborted: the first offset of each producer since its last marker.
-    committed: HashMap<ProducerId, Offset>,
+    /// Transactions that are not known as aborted: for each producer the first offset since its last marker, and its latest epoch.
+    committed: HashMap<ProducerId, (Offset, ProducerEpoch)>,
     /// Aborted transactions that have begun and whose marker has not been reached yet.
     aborted: HashMap<ProducerId, Aborted>,
     /// Aborted transactions that begin after the current position.
@@ -75,7 +75,11 @@ impl Transactions {
                 true
             }
             None => {
-                self.committed.entry(header.producer_id).or_insert(header.base_offset);
+                let (_, epoch) = self
+                    .committed
+                    .entry(header.producer_id)
+                    .or_insert((header.base_offset, 0));
+                *epoch = header.producer_epoch;
                 false
             }
         }
@@ -92,7 +96,7 @@ impl Transactions {
         }
         match ControlType::read(batch) {
             Some(ControlType::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(aborted) if aborted.met => Control {
+                Some(aborted) if self.forget_earlier(header) || aborted.met => Control {
                     idle: false,
                     aborted: Some(aborted.txn),
                 },
@@ -102,15 +106,21 @@ impl Transactions {
             _ => idle(false),
         }
     }
-}
 
-impl Transactions {
+    /// Returns whether the producer has records that are too old for this marker, which raises the epoch by one at most. Their
+    /// COMMIT marker was lost.
+    fn forget_earlier(&mut self, marker: &BatchHeader) -> bool {
+        let known = self.committed.get(&marker.producer_id);
+        let is_earlier = known.is_some_and(|(_, epoch)| epoch.saturating_add(1) < marker.producer_epoch);
+        is_earlier && self.committed.remove(&marker.producer_id).is_some()
+    }
+
     /// Handles an abort marker whose transaction is in no transaction index. If the producer has written records, the
     /// index has lost the entry, and it is restored. The marker must stay: without it the transaction would seem to be
     /// open forever.
     fn unlisted(&mut self, header: &BatchHeader) -> Control {
-        let first_offset = self.committed.remove(&header.producer_id);
-        let aborted = first_offset.map(|first_offset| AbortedTxn {
+        let first = self.committed.remove(&header.producer_id);
+        let aborted = first.map(|(first_offset, _)| AbortedTxn {
             producer_id: header.producer_id,
             first_offset,
             last_offset: header.base_offset,
@@ -175,6 +185,18 @@ mod tests {
         let mut seen = Transactions::default();
         seen.expect([aborted(1, 0, 4), aborted(1, 6, 8)]);
         assert_eq!([0, 6, 9].map(|offset| seen.data(&data(1, offset))), [true, true, false]);
+    }
+
+    #[test]
+    fn records_whose_commit_marker_was_lost_do_not_join_the_next_aborted_transaction() {
+        let mut seen = Transactions::default();
+        seen.expect([aborted(1, 2, 3)]);
+        seen.data(&data(1, 0));
+        let bytes = marker(1, 3, false);
+        let mut abort = Batch::parse(&bytes).unwrap();
+        abort.header.producer_epoch = 2;
+        assert_eq!(seen.control(&abort).aborted, Some(aborted(1, 2, 3)));
+        assert_eq!(seen.unlisted, []);
     }
 
     #[test]
