@@ -1,4 +1,4 @@
-//! Stories about logs with a hole in the middle, also on several replicas at once. Each record is left on at least one.
+//! Stories about logs with a hole in the middle, also on several replicas at once. In most of them, each record is left on at least one.
 
 use crate::admins::Admin;
 use crate::client::Client;
@@ -43,6 +43,9 @@ pub const ALL: &[Story] = &[
     }),
     story("leader-lacks-its-beginning", CLUSTER, |stage| {
         Box::pin(leader_lacks_its_beginning(stage))
+    }),
+    story("followers-end-within-damage", CLUSTER, |stage| {
+        Box::pin(followers_end_within_damage(stage))
     }),
     story("hole-in-compacted-log", CLUSTER, |stage| {
         Box::pin(hole_in_compacted_log(stage))
@@ -137,12 +140,32 @@ async fn leader_lacks_its_beginning(stage: &Stage) {
         stage.cluster.stop(broker).await;
     }
     (0..4).for_each(|_| damage(stage, (3, partition), 0, remove));
+    start_and_expect(stage, partition, &[0, 1, 4, 5]).await;
+}
+
+/// The last leader has lost the second half of a segment with nine records. Each follower has a part of that half.
+async fn followers_end_within_damage(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    set_config(TOPIC, NUMBERS.name, "segment.ms", "600000").await;
+    for (broker, batches) in [(1, 5), (2, 2), (3, 4)] {
+        stage
+            .write_sized(partition, batches, NUMBERS.largest / 9, PATIENCE)
+            .await;
+        stage.cluster.stop(broker).await;
+    }
+    damage(stage, (3, partition), 0, halve);
+    start_and_expect(stage, partition, &[0, 1, 2, 3, 4, 5, 6, 9, 10]).await;
+}
+
+/// For stories in which all replicas have lost some records: starts the brokers, and checks which offsets are left.
+async fn start_and_expect(stage: &Stage, partition: Partition, expected: &[i64]) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     for broker in [1, 3] {
         stage.let_lead(broker).await;
         let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
         let offsets = Vec::from_iter(read.unwrap_or_default().into_keys());
-        if offsets != [0, 1, 4, 5] {
+        if offsets != expected {
             stage
                 .history
                 .wrong(format_args!("broker {broker} has the offsets {offsets:?}"));

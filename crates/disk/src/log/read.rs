@@ -257,6 +257,14 @@ impl Log {
             .map_or(Ok(until), |segment| segment.fence(offset, until))
     }
 
+    /// The offset after the known damage that begins before `offset` and includes it.
+    pub fn end_of_damage_around(&self, offset: Offset) -> Option<Offset> {
+        let segments = self.segments();
+        let mut damage = segments.get(segment_of(&segments, offset))?.damage().into_iter();
+        let found = damage.find(|damage| damage.first_offset < offset && offset < damage.next_offset);
+        found.map(|damage| damage.next_offset)
+    }
+
     /// The currently visible end of the log, with the positions of both offsets if the tail still remembers them.
     fn view(&self, from: Offset, up_to: Offset) -> View {
         let tail = self.tail();

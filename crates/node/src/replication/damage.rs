@@ -80,6 +80,32 @@ impl Partition {
         }
     }
 
+    /// The offset from which to read for a follower that asks for `offset`. If its log ends among records that are lost here, it
+    /// has the only copy of some of them. It skips the rest, so that it can join the ISR and take over. It must not skip
+    /// transaction markers, because the producer's next marker would then end two transactions.
+    pub(super) fn past_hole(&self, log: &Log, offset: Offset) -> Offset {
+        if !log.has_lost_records() {
+            return offset;
+        }
+        let next = if offset < log.log_start() {
+            log.doubtful_from()
+                .filter(|from| *from <= offset)
+                .map(|_| log.log_start())
+        } else {
+            log.end_of_damage_around(offset)
+                .filter(|_| self.are_followers_stuck_by(offset))
+        };
+        let may_skip = |next: &Offset| *next < log.end_offset() && !log.saw_transactions();
+        next.filter(may_skip).unwrap_or(offset)
+    }
+
+    /// Followers need some time to look into their spares, but less than a coordinator waits for them.
+    fn are_followers_stuck_by(&self, offset: Offset) -> bool {
+        let (held, for_ms) = (self.held(), self.brokers.longest_lag_ms() / 2);
+        let leader = held.leader.as_ref();
+        leader.is_some_and(|leader| leader.lock().are_all_stuck_by(offset, for_ms))
+    }
+
     /// Whether this fetch repeats a recent one, and the committed records in `range` are damaged.
     pub(crate) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
@@ -119,7 +145,7 @@ impl Partition {
             .as_ref()
             .filter(|_| waits && holds(Rule::AwaitMissing))?
             .lock();
-        let mut late = leader.late_followers(self.brokers.longest_lag_ms(), self.brokers.now());
+        let mut late = leader.late_followers(self.brokers.longest_lag_ms());
         late.find(|id| self.brokers.is_registered(*id))
     }
 

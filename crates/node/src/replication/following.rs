@@ -421,18 +421,6 @@ pub(super) fn start_for_followers(log: &Log, start: Offset) -> Offset {
     }
 }
 
-/// The offset from which a leader reads for a follower that asks for `offset`. Lost first segments are passed like any other hole.
-/// After OFFSET_OUT_OF_RANGE, the follower would delete the part of them that it has.
-pub(super) fn past_lost_beginning(log: &Log, offset: Offset) -> Offset {
-    let start = log.log_start();
-    let is_lost = offset < start && log.doubtful_from().is_some_and(|from| from <= offset);
-    if is_lost && log.has_lost_records() && start < log.end_offset() {
-        start
-    } else {
-        offset
-    }
-}
-
 /// The reverse of `start_for_followers`.
 fn leaders_start(sent: Offset) -> Offset {
     from_negative(sent).unwrap_or(sent)

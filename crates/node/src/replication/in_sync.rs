@@ -141,7 +141,7 @@ impl Partition {
         self.is_throttled() && self.brokers.throttles.leader.free_at(now) > now && {
             let held = self.held();
             let leader = held.leader.as_ref();
-            leader.is_some_and(|leader| !leader.lock().is_in_sync(follower))
+            leader.is_some_and(|leader| leader.lock().hold_back(follower))
         }
     }
 

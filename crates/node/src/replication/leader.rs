@@ -68,9 +68,19 @@ struct Follower {
     caught_up: Option<Uptime>,
     /// Whether a reassignment is adding it.
     is_being_added: bool,
-    /// The highest offset that it has asked for while no follower was in sync, and when it first did.
-    progress: Option<(Offset, Uptime)>,
+    /// Noted only while no follower is in sync.
+    progress: Option<Progress>,
     last_fetch: Option<LastFetch>,
+}
+
+/// How far a follower has come, and how long it has tried in vain to get further.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    /// The highest offset that it has asked for.
+    furthest: Offset,
+    since: Uptime,
+    /// The time from `since` to its latest fetch. A follower that does not fetch may only be throttled, or restarting.
+    stuck_ms: i64,
 }
 
 /// The time of a follower's previous fetch, and the leader's log end offset at that time.
@@ -205,9 +215,17 @@ impl Leader {
         let reached = if offset <= self.own_end { offset } else { 0 };
         if !self.has_followers_in_sync()
             && let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id)
-            && follower.progress.is_none_or(|(furthest, _)| reached > furthest)
         {
-            follower.progress = Some((reached, now()));
+            match &mut follower.progress {
+                Some(known) if reached <= known.furthest => known.stuck_ms = now() - known.since,
+                progress => {
+                    *progress = Some(Progress {
+                        furthest: reached,
+                        since: now(),
+                        stuck_ms: 0,
+                    })
+                }
+            }
         }
         let Some(floor) = &mut self.floor else { return true };
         let now = now();
@@ -228,10 +246,28 @@ impl Leader {
         now - since < longest_lag_ms
     }
 
-    /// The followers that may still join the ISR: they have made progress within this time, or have not fetched at all.
-    pub(crate) fn late_followers(&self, longest_lag_ms: i64, now: Uptime) -> impl Iterator<Item = NodeId> {
-        let is_late = move |follower: &&Follower| follower.progress.is_none_or(|(_, at)| now - at < longest_lag_ms);
+    /// The followers that may still join the ISR, because they have not fetched in vain for this long.
+    pub(crate) fn late_followers(&self, longest_lag_ms: i64) -> impl Iterator<Item = NodeId> {
+        let is_late = move |follower: &&Follower| follower.progress.is_none_or(|known| known.stuck_ms < longest_lag_ms);
         self.followers.iter().filter(is_late).map(|follower| follower.id)
+    }
+
+    /// Whether all followers have fetched in vain for this long, and none from beyond this offset.
+    pub(crate) fn are_all_stuck_by(&self, offset: Offset, for_ms: i64) -> bool {
+        let is_stuck = |known: Progress| known.furthest <= offset && known.stuck_ms >= for_ms;
+        self.is_alone()
+            && self
+                .followers
+                .iter()
+                .all(|follower| follower.progress.is_some_and(is_stuck))
+    }
+
+    /// Call this if the throttle is exceeded. Returns whether it applies to this follower, which then does not count as stuck.
+    pub(crate) fn hold_back(&mut self, id: NodeId) -> bool {
+        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
+            follower.progress = None;
+        }
+        !self.is_in_sync(id)
     }
 
     pub(crate) fn follower_ids(&self) -> impl ExactSizeIterator<Item = NodeId> {

@@ -11,7 +11,7 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::comparing::Comparison;
 use crate::replication::damage::LastFetched;
-use crate::replication::following::{FollowerMemory, past_lost_beginning, start_for_followers};
+use crate::replication::following::{FollowerMemory, start_for_followers};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::session::FetchPartition;
@@ -493,7 +493,7 @@ impl Partition {
         let end = log.end_offset();
         let (mut answer, mut from) = (offsets_of(&log), wanted.offset);
         if reading.follower.is_some() {
-            from = past_lost_beginning(&log, from);
+            from = self.past_hole(&log, from);
             answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
         }
         if let Some(diverging) = divergence(&log, wanted)? {
