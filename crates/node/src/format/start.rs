@@ -13,6 +13,7 @@ use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
 use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use tracing::warn;
@@ -93,7 +94,15 @@ fn format_all(
 
 /// Whether the node is to join the controller at its bootstrap address. Without auto join, that address may be its own.
 fn joins(config: &BrokerConfig) -> bool {
-    !config.bootstrap_servers.is_empty() && config.controller_quorum_auto_join()
+    let mut servers = config.bootstrap_servers.iter();
+    servers.any(|server| config.controller_quorum_auto_join() || is_other_machine(&server.host))
+}
+
+/// Whether the host has an address to which no socket can be bound here. A name that cannot be resolved may be this machine's.
+fn is_other_machine(host: &str) -> bool {
+    let is_foreign = |error: io::Error| error.kind() == io::ErrorKind::AddrNotAvailable;
+    let mut addresses = (host, 0).to_socket_addrs().into_iter().flatten();
+    addresses.any(|address| !address.ip().is_loopback() && UdpSocket::bind(address).is_err_and(is_foreign))
 }
 
 /// Whether a folder contains other data. Hidden files, `lost+found` and the remains of an interrupted formatting do not
@@ -206,6 +215,15 @@ mod tests {
             ("controller.quorum.auto.join.enable", "true"),
         ];
         assert!(run(&lines, &[folder.path()]).is_err_and(|line| line.contains("storage format")));
+    }
+
+    #[test]
+    fn a_node_whose_bootstrap_server_is_another_machine_does_not_begin_a_cluster() {
+        for (server, formats) in [("203.0.113.7:9093", false), ("localhost:9093", true)] {
+            let folder = Scratch::make().unwrap();
+            let done = run(&[("controller.quorum.bootstrap.servers", server)], &[folder.path()]);
+            assert_eq!(done.is_ok(), formats, "{server}: {done:?}");
+        }
     }
 
     #[test]
