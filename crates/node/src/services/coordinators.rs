@@ -117,7 +117,14 @@ impl Coordination {
 
     /// A new producer id from the block that the controller has assigned to this broker.
     pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
-        self.producer_ids.next(|| self.fetch_producer_ids()).await
+        let known = || {
+            let partitions = self.markers.host.replicas.all().into_iter();
+            partitions
+                .flat_map(|partition| partition.log().producers())
+                .map(|known| known.producer_id)
+                .collect()
+        };
+        self.producer_ids.next(|| self.fetch_producer_ids(), known).await
     }
 
     /// Asks the controller for the next block of ids (KIP-730). Every failure becomes COORDINATOR_LOAD_IN_PROGRESS,
