@@ -143,7 +143,7 @@ fn expired<'a>(
         return Some(Vec::new());
     };
     // The retention of an empty group counts from the moment when it became empty (KIP-211). `None` means that it
-    // counts from each commit.
+    // counts from each commit. So it does for later commits, which Kafka may delete at once.
     let since_empty = match (group.protocol_type(), group.state()) {
         // Clients that store offsets without being a member of a group.
         ("", _) => None,
@@ -153,7 +153,9 @@ fn expired<'a>(
     };
     let is_over = |committed: &Committed| match committed.expire_timestamp {
         Some(at) => now >= at,
-        None => now.saturating_sub(since_empty.unwrap_or(committed.commit_timestamp)) >= retention_ms,
+        None => {
+            now.saturating_sub(committed.commit_timestamp.max(since_empty.unwrap_or(Timestamp::MIN))) >= retention_ms
+        }
     };
     let mut keys = Vec::new();
     for (topic, partitions) in offsets.iter().filter(|(topic, _)| !group.is_subscribed_to(topic)) {

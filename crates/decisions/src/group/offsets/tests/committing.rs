@@ -217,6 +217,18 @@ fn offsets_do_not_expire_while_their_group_has_members() {
 }
 
 #[test]
+fn a_commit_to_a_group_that_has_long_been_empty_is_kept_for_the_full_time() {
+    let mut driver = Driver::new();
+    let ids = driver.stable(1);
+    driver.commit(&ids[0], 1, 7);
+    driver.leave(3, &[(&ids[0], None)]);
+    driver.sleep(6 * DAY_MS);
+    driver.commit("", -1, 8);
+    driver.sleep(6 * DAY_MS);
+    assert_eq!(driver.offsets().len(), 1);
+}
+
+#[test]
 fn offset_commit_requests_can_set_their_own_retention_time() {
     for (retention_ms, is_left) in [(-1, true), (60 * 60 * 1000, false)] {
         let mut driver = Driver::new();
