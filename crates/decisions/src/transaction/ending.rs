@@ -169,7 +169,8 @@ fn judge(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
     let is_ended = !matches!(known.state, TransactionStatus::Empty | TransactionStatus::Ongoing);
-    let is_late = of_last_producer || next == Some(now.epoch);
+    // A transaction with a shared epoch was that of a successor, whose epoch a fenced producer must not learn.
+    let is_late = of_last_producer || (next == Some(now.epoch) && known.version >= OWN_EPOCHS);
     if asked != now && !(is_ended && is_late) {
         return Err(ErrorCode::ProducerFenced);
     }

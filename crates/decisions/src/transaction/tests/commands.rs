@@ -473,3 +473,13 @@ fn a_new_producer_skips_epochs_once_after_a_power_failure() {
     assert_eq!(driver.begin("x", None), Ok(after(first, 1_002)));
     assert_eq!((new.epoch, driver.begin("y", None)), (0, Ok(after(new, 1))));
 }
+
+#[test]
+fn a_fenced_producer_does_not_get_the_shared_epoch_of_its_successor() {
+    let mut driver = Driver::new();
+    let [fenced, successor] = [(); 2].map(|()| driver.begin("x", None).unwrap());
+    driver.add("x", successor, &[0], SHARED_EPOCH);
+    driver.end("x", successor, ABORT, SHARED_EPOCH).unwrap();
+    driver.settle();
+    assert_eq!(driver.end("x", fenced, ABORT, 2), Err(ErrorCode::ProducerFenced));
+}
