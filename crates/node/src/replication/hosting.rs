@@ -72,8 +72,12 @@ impl<'a> SettingsOf<'a> {
             return self.usual.clone();
         };
         let pairs = own.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-        let config = TopicConfig::new(self.broker, &pairs.collect());
-        Arc::new(log_settings(&config, self.broker))
+        let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect()), self.broker);
+        // The broker's `log.retention.bytes` would delete the state of quiet share groups. Coordinators shorten their logs themselves.
+        if topics::is_internal(topic) && own.get("retention.bytes").is_none() {
+            settings.retention_bytes = -1;
+        }
+        Arc::new(settings)
     }
 
     /// Like `compute`, but only once per topic, so that all its partitions share the result.

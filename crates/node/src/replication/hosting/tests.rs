@@ -480,3 +480,22 @@ async fn a_replica_of_a_failed_dir_is_created_anew_if_it_is_reassigned_away_and_
     }
     assert!(hosting.replicas.get(TOPIC, 0).is_some());
 }
+
+#[test]
+fn the_default_size_limit_does_not_delete_the_state_of_share_groups() {
+    let config = crate::quorum::testing::config(&[("log.retention.bytes", "1000")]);
+    for (topic, limit) in [("t", 1_000), ("__share_group_state", -1)] {
+        let mut replay = Replay::default();
+        let own = ottla_schema::config_record::ConfigRecord {
+            resource_type: 2,
+            resource_name: topic.into(),
+            name: "retention.ms".into(),
+            value: Some("-1".into()),
+        };
+        replay.apply(0, 1, &own.into()).unwrap();
+        assert_eq!(
+            SettingsOf::new(replay.image(), &config).compute(topic).retention_bytes,
+            limit
+        );
+    }
+}
