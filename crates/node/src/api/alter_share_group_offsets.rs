@@ -6,7 +6,7 @@ use crate::handling::share_states::change_partitions;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::system::Instant;
+use ottla_base::system::{Instant, spawn};
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{PartitionSet, PartitionsChange};
@@ -17,6 +17,9 @@ use ottla_schema::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
 use std::collections::BTreeMap;
+
+/// How many partitions are reset at the same time. They share their writes and flushes.
+const AT_ONCE: usize = 32;
 
 /// The wanted start offsets by topic name and partition. An error replaces an offset that is not set.
 type Offsets = BTreeMap<CompactString, (Uuid, BTreeMap<PartitionId, Result<Offset, ShareError>>)>;
@@ -108,19 +111,24 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
         .epoch;
     let began = Instant::now();
     for (topic_id, partitions) in offsets.values_mut() {
-        for (index, offset) in partitions {
-            let Ok(start_offset) = *offset else { continue };
-            let operation = StateOperation::Initialize {
-                state_epoch,
-                start_offset,
-            };
-            if let Err(error) = coordinators
-                .sharing
-                .states
-                .ask_since(began, &ShareKey::new(group, *topic_id, *index), operation)
-                .await
-            {
-                *offset = Err(error);
+        for some in Vec::from_iter(partitions).chunks_mut(AT_ONCE) {
+            let mut running = Vec::new();
+            for (index, offset) in some {
+                let Ok(start_offset) = **offset else { continue };
+                let (sharing, key) = (coordinators.sharing.clone(), ShareKey::new(group, *topic_id, **index));
+                let operation = StateOperation::Initialize {
+                    state_epoch,
+                    start_offset,
+                };
+                running.push((
+                    offset,
+                    spawn(async move { sharing.states.ask_since(began, &key, operation).await }),
+                ));
+            }
+            for (offset, task) in running {
+                if let Err(error) = task.await.unwrap_or_else(|_| Err(ErrorCode::UnknownServerError.into())) {
+                    **offset = Err(error);
+                }
             }
         }
     }
