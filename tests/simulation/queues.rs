@@ -6,7 +6,7 @@
 use crate::client::{Client, GROUP};
 use crate::cluster::losses;
 use crate::configs::{self, set_config};
-use crate::history::History;
+use crate::history::{History, key_of};
 use crate::readers::{read_all, values};
 use crate::topics::{LATEST, NUMBERS, PARTS, Partition, Topic};
 use ottla_base::record::batch::batches;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const NAME: &str = "queue";
 /// The group reads the first partition of these topics: one with DeleteRecords, a compacted one, and one with transactions.
@@ -141,6 +141,14 @@ impl Queue {
         }
     }
 
+    /// Leaves more waiting fetches behind than a record has deliveries, and closes their connections.
+    pub async fn abandon_fetches(&self, partition: Partition) {
+        for _ in 0..3 * DELIVERY_LIMIT {
+            let mut session = Session::open(partition, &self.history).await;
+            let _ = timeout(Duration::from_millis(10), session.fetch(&[], 1)).await;
+        }
+    }
+
     /// Consumes until nothing comes any more. Then each record must have been accepted, rejected, or delivered as often
     /// as the limit allows.
     pub async fn drain(&self, partition: Partition) {
@@ -157,7 +165,11 @@ impl Queue {
                 }
             }
         }
-        for offset in read_all(partition, &self.history).await.into_keys() {
+        let all = read_all(partition, &self.history).await;
+        // An earlier leader may have compacted records that this one still has.
+        let latest = BTreeMap::from_iter(all.iter().map(|(offset, value)| (key_of(value), *offset)));
+        let must_exist = |offset: &i64| partition.topic != &LATEST || latest.values().any(|latest| latest == offset);
+        for offset in all.keys().copied().filter(must_exist) {
             self.check(partition, offset, |record, unanswered| {
                 let is_settled = record.may_be_done || record.highest_count + unanswered >= DELIVERY_LIMIT;
                 (!is_settled).then(|| format!("was forgotten after {} deliveries", record.highest_count))

@@ -5,6 +5,7 @@ use crate::cluster::CONTROLLER;
 use crate::committers::Committer;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, lose_unflushed_changes, take_copy};
+use crate::queues::{self, Queue};
 use crate::readers::read_all;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
@@ -19,9 +20,13 @@ use ottla_schema::offset_commit_request::{OffsetCommitRequest, OffsetCommitReque
 use ottla_schema::offset_commit_response::OffsetCommitResponse;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
+    story("share-consumers-leave", CLUSTER, |stage| {
+        Box::pin(share_consumers_leave(stage))
+    }),
     story("lost-page-of-offsets", ALONE, |stage| {
         Box::pin(lost_page_of_offsets(stage))
     }),
@@ -503,4 +508,18 @@ async fn create_parts_again() {
         ..Default::default()
     };
     let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
+}
+
+/// A process with many share consumers ends while their fetches wait. These must not use up the deliveries of the next record.
+async fn share_consumers_leave(stage: &Stage) {
+    let (partition, queue) = (NUMBERS.partition(0), Queue::new(stage.history.clone()));
+    queues::configure().await;
+    let (stop, stopping) = watch::channel(false);
+    tokio::spawn(queue.clone().stay_member(stopping));
+    queue.drain(partition).await;
+    queue.abandon_fetches(partition).await;
+    sleep(Duration::from_millis(20)).await;
+    stage.write(partition, 1).await;
+    queue.drain(partition).await;
+    stop.send_replace(true);
 }

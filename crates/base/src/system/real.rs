@@ -243,6 +243,13 @@ fn memory_for_sockets(limits: &str, memory: &str) -> usize {
     pages.or_else(usual).unwrap_or(256 << 20)
 }
 
+/// Whether the other side is known to have closed the connection, even if some of its data is unread. Needs no system call.
+pub fn has_peer_closed(stream: &TcpStream) -> bool {
+    let ready = std::pin::pin!(stream.ready(tokio::io::Interest::READABLE));
+    let polled = ready.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+    matches!(polled, std::task::Poll::Ready(Ok(ready)) if ready.is_read_closed())
+}
+
 /// Drops unsent data when the connection is closed, instead of keeping it until the other side has read it.
 pub fn forget_unsent(stream: &TcpStream) {
     // The call fails only if the connection is already closed. Then there is nothing to drop.

@@ -31,6 +31,8 @@ pub enum Rule {
     FlushCutIndexes,
     /// A replica that copies its log again keeps its old segments, in case the leader's are damaged, too.
     KeepSpares,
+    /// A ShareFetch acquires no records after its client has left.
+    DropAbandonedFetches,
     /// A restarted broker leads no partition before the metadata includes its new registration.
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.

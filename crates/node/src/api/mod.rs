@@ -114,10 +114,12 @@ use crate::session::peer::Peer;
 use bytes::Bytes;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_schema::produce_request::ProduceRequest;
+use ottla_schema::share_fetch_request::ShareFetchRequest;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::{Failing, Message};
 use std::pin::Pin;
@@ -396,6 +398,12 @@ pub(crate) fn may_answer_much(frame: &[u8]) -> bool {
 /// Whether a frame is a Produce request. This reads only the API key, which is its first two bytes.
 pub(crate) fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ProduceRequest::KEY.to_be_bytes())
+}
+
+/// Whether a request must stop waiting once its client has left. A ShareFetch would use up a delivery of the next records, and a few
+/// of them together all deliveries.
+pub(crate) fn needs_its_client(frame: &[u8]) -> bool {
+    frame.starts_with(&ShareFetchRequest::KEY.to_be_bytes()) && holds(Rule::DropAbandonedFetches)
 }
 
 /// Memory limit for decoding a large Produce request on a thread that also serves other clients. It is enough for some

@@ -22,7 +22,7 @@ use crate::session::{authentication, logins};
 use bytes::{Bytes, BytesMut};
 use ottla_base::clock::milliseconds;
 use ottla_base::system::standard_error::caused_by;
-use ottla_base::system::{Instant, Turns};
+use ottla_base::system::{Instant, Turns, has_peer_closed};
 use ottla_base::tls::Stream;
 use ottla_schema::writer::Part;
 use std::future::poll_fn;
@@ -437,8 +437,13 @@ impl Connection {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
+        let (needs_client, mut has_waited) = (api::needs_its_client(&frame), false);
         let mut handler = pin!(api::answer(&self.services, peer, frame));
         let measured = poll_fn(|task| {
+            if needs_client && has_waited && has_peer_closed(self.stream.socket()) {
+                return Poll::Ready(Outcome::Close("the client has left while its request waited".into()));
+            }
+            has_waited = true;
             let outcome = ready!(Timing::poll(timing, handler.as_mut(), task));
             if let Some(timing) = timing {
                 timing.set_throttled(milliseconds(peer.muted_ms()));

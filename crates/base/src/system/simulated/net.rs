@@ -181,6 +181,10 @@ pub struct TcpStream {
     outgoing: Arc<Pipe>,
 }
 
+pub fn has_peer_closed(stream: &TcpStream) -> bool {
+    stream.incoming.state.lock().ended
+}
+
 impl TcpStream {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.addresses[0])
