@@ -238,7 +238,9 @@ impl Log {
                         .map_err(half_done),
                 )?;
             }
-            self.append_replicated(writer, &batch, &settings, now)?;
+            if !self.append_removed_markers(writer, &batch.header, now)? {
+                self.append_replicated(writer, &batch, &settings, now)?;
+            }
             if self.log_start() < start {
                 self.guarded(self.cut_start(writer, start))?;
             }
@@ -252,6 +254,25 @@ impl Log {
     pub(super) fn begins_inside(&self, header: &BatchHeader) -> bool {
         let end = self.end_offset();
         self.log_start() == end && header.last_offset() >= end
+    }
+
+    /// Ends the transactions that came from a spare, if the leader no longer has their markers. Returns whether one has taken
+    /// the place of the `next` batch.
+    fn append_removed_markers(
+        &self,
+        writer: &mut Writer,
+        next: &BatchHeader,
+        now: Timestamp,
+    ) -> Result<bool, Rejection> {
+        let mut is_replaced = false;
+        while let Some(bytes) = writer.spares.marker_before(next) {
+            let is_current = |marker: &Batch<'_>| Some(marker.header.leader_epoch) >= self.latest_epoch();
+            if let Some(marker) = Batch::parse(&bytes).filter(is_current) {
+                self.append_replicated(writer, &marker, &self.settings(), now)?;
+                is_replaced = marker.header.base_offset >= next.base_offset;
+            }
+        }
+        Ok(is_replaced)
     }
 
     fn append_replicated(

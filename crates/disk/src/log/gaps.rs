@@ -40,7 +40,8 @@ impl Log {
                     .filter(BatchHeader::is_control)
                     .any(|marker| marker.producer_id == header.producer_id)
             };
-            if header.is_control() && header.count == 0 && is_open().is_some() && !was_ended() {
+            let is_in_spare = || self.writer().spares.has_marker_at(header.base_offset);
+            if header.is_control() && header.count == 0 && is_open().is_some() && !was_ended() && !is_in_spare() {
                 return Missed::Outcome;
             }
             let expected = previous.map_or_else(|| self.end_offset(), |previous| previous.next_offset());

@@ -92,6 +92,25 @@ impl FoundFolder {
         }
     }
 
+    fn how_to_open(&self, topic_id: Uuid, replicated: bool, now: Timestamp) -> OpenHow {
+        let (key, checkpoints) = ((self.topic.clone(), self.partition), &self.checkpoints);
+        let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
+        let closed_size = checkpoints.closed_sizes.get(&key);
+        // The clean shutdown proves nothing about a folder that was put here afterwards.
+        let is_foreign = replicated && closed_size.is_none() && !checkpoints.closed_sizes.is_empty();
+        OpenHow {
+            clean: self.dir.last_stop.clean && closed_size != Some(&NOT_OPENED) && !is_foreign,
+            recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0),
+            log_start: offset(&checkpoints.log_starts).unwrap_or(0),
+            high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
+            replicated,
+            extent_at_stop: self.extent_at_stop(&key, topic_id),
+            is_own: self.dir.last_stop.known_here && !is_foreign,
+            cleaned_to: offset(&checkpoints.cleaned),
+            now,
+        }
+    }
+
     /// The least that the log contained when the last process ended; `None` if unknown.
     fn extent_at_stop(&self, key: &TopicPartition, topic_id: Uuid) -> Option<Extent> {
         if !self.dir.last_stop.clean {
@@ -533,23 +552,8 @@ impl LogDirs {
             let log = Log::create(place, settings, now)?;
             return Ok(Opened::Log(Box::new(log), OpenReport::default()));
         }
-        let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !found.is_future).unwrap_or(0);
-        let how = OpenHow {
-            clean: found.dir.last_stop.clean && found.checkpoints.closed_sizes.get(&key) != Some(&NOT_OPENED),
-            recovery_point: offset(&found.checkpoints.recovery_points),
-            log_start: offset(&found.checkpoints.log_starts),
-            high_watermark: offset(&found.checkpoints.high_watermarks),
-            replicated: !found.is_future && catalogue.is_replicated(&found.topic, found.partition),
-            extent_at_stop: found.extent_at_stop(&key, topic_id),
-            is_own: found.dir.last_stop.known_here,
-            cleaned_to: found
-                .checkpoints
-                .cleaned
-                .get(&key)
-                .copied()
-                .filter(|_| !found.is_future),
-            now,
-        };
+        let replicated = !found.is_future && catalogue.is_replicated(&found.topic, found.partition);
+        let how = found.how_to_open(topic_id, replicated, now);
         let (log, report) = Log::open(place, settings, &how)?;
         Ok(Opened::Log(Box::new(log), report))
     }

@@ -264,6 +264,8 @@ fn inherit_producers(log: &Log, copy: &Log) {
     let producers = log.writer().producers.clone();
     let mut writer = copy.writer();
     writer.producers = producers;
+    // The next snapshot must be written even if nothing is appended.
+    writer.last_snapshot -= 1;
     copy.publish_unstable(&writer);
 }
 

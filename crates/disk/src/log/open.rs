@@ -219,7 +219,8 @@ impl Opening<'_> {
     /// records, so the start of the first leader epoch has to confirm it where that is possible.
     fn find_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
         let (claimed, stored) = (self.how.log_start, self.stored_start);
-        if claimed == stored {
+        // The metadata log begins at its oldest snapshot. If that is lost, the records before it are needed again.
+        if claimed == stored || self.settings.forbids_gaps {
             return Ok(());
         }
         let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
@@ -333,7 +334,17 @@ impl Opening<'_> {
     /// Brings the list of segments of a compacted log up to date.
     fn list_segments(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
         let list = segment_list::of(segments);
-        let is_current = self.listed.as_ref().map_or(list.len() < 2, |listed| *listed == list);
+        // Retention may have deleted the first segments, and compaction may have made others larger. The list is not written for
+        // that, because the disk may be full.
+        let is_valid = |listed: &SegmentList| {
+            let kept = listed.range(segments.first().map_or(0, |first| first.base_offset)..);
+            let fits = |(base, least): (&Offset, &Option<u64>)| {
+                list.get(base)
+                    .is_some_and(|size| least <= size && least.is_some() == size.is_some())
+            };
+            kept.clone().count() == list.len() && kept.into_iter().all(fits)
+        };
+        let is_current = self.listed.as_ref().map_or(list.len() < 2, is_valid);
         if self.was_compacted() && !is_current {
             self.has_segment_list = true;
             segment_list::write(self.folder, &list)?;
@@ -594,7 +605,7 @@ impl Opening<'_> {
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
             is_dense: self.how.is_own && !self.was_compacted(),
             lost_power: self.how.lost_power(),
-            ignores_epochs: !self.how.replicated && self.how.extent_at_stop.is_some(),
+            ignores_epochs: !self.how.replicated && !self.settings.forbids_gaps,
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
         if flushed.may_end_earlier() {
@@ -618,7 +629,8 @@ impl Opening<'_> {
         // The checksum of a batch does not cover its offset, and no later batch confirms that of the last one. In a
         // compacted log, only the end offset of the last process tells a flipped bit from a real gap.
         let skipped = scanned.gap_before_last_batch();
-        let skipped = skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.was_compacted()));
+        let skipped =
+            skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.settings.batches.compacted));
         if let Some(lost) = lost.or(skipped.or(unexplained).map(|from| from..Offset::MAX)) {
             self.warn(format!("records are missing or damaged from offset {} on", lost.start));
             self.report.lost_from = Some(lost.start);

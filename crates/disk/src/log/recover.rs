@@ -55,8 +55,8 @@ pub struct Flushed {
     pub is_dense: bool,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
-    /// Whether a batch with a wrong leader epoch is kept. It is if it cannot be copied again, and no power failure can have
-    /// brought back truncated batches.
+    /// Whether a batch with a wrong leader epoch is kept, because it cannot be copied again. Epochs also go back if a
+    /// single node has lost the end of its metadata log.
     pub ignores_epochs: bool,
 }
 

@@ -1,7 +1,7 @@
-//! The list of the segments of a compacted log (`.ottla_segments`), by which a start notices that one is missing.
+//! The list of the segments of a compacted log (`.ottla_segments`), by which a start notices that one is missing or too short.
 //!
 //! In other logs, a missing segment leaves a gap between the offsets. In a compacted log such gaps are normal. The list
-//! is written before the recovery point passes a new segment, and before compaction removes or empties one. So it may also name
+//! is written before the recovery point passes a new segment, and before compaction removes or shrinks one. So it may also name
 //! segments that are gone for a good reason, but only below the log start offset or from the recovery point on.
 //!
 //! The file is never removed, only emptied. So it also tells that a log may have gaps, whatever `cleanup.policy` says today.
@@ -26,23 +26,24 @@ const MAX_BYTES: u64 = 32 << 20;
 /// The last line. It tells a complete list from one that has lost its end.
 const END: &str = "end\n";
 
-/// Follows the base offset of a segment in which compaction has left no batch.
-const EMPTY: &str = " empty";
-
-/// The base offset of each segment, and whether it is empty for a good reason.
-pub(super) type SegmentList = BTreeMap<Offset, bool>;
+/// The base offset of each segment, and for closed ones the size that they have at least.
+pub(super) type SegmentList = BTreeMap<Offset, Option<u64>>;
 
 pub(super) fn of(segments: &[Arc<Segment>]) -> SegmentList {
     let entry = |(index, segment): (usize, &Arc<Segment>)| {
         let is_closed = index + 1 < segments.len();
-        (segment.base_offset, is_closed && segment.size() == 0)
+        (segment.base_offset, is_closed.then(|| segment.size()))
     };
     segments.iter().enumerate().map(entry).collect()
 }
 
 /// Reads the list; `None` if it is missing or damaged.
 pub(super) fn read(folder: &Folder) -> io::Result<Option<SegmentList>> {
-    let entry = |line: &str| Some((line.trim_end_matches(EMPTY).parse().ok()?, line.ends_with(EMPTY)));
+    let entry = |line: &str| match line.split_once(' ') {
+        // Older lists have only the word "empty" there.
+        Some((base, size)) => Some((base.parse().ok()?, Some(size.parse().unwrap_or(0)))),
+        None => Some((line.parse().ok()?, None)),
+    };
     let decode = |bytes: Vec<u8>| {
         std::str::from_utf8(&bytes)
             .ok()?
@@ -58,7 +59,7 @@ pub(super) fn read(folder: &Folder) -> io::Result<Option<SegmentList>> {
 pub(super) fn write(folder: &Folder, list: &SegmentList) -> io::Result<()> {
     let lines = list
         .iter()
-        .map(|(base, is_empty)| format!("{base}{}\n", if *is_empty { EMPTY } else { "" }));
+        .map(|(base, size)| size.map_or(format!("{base}\n"), |size| format!("{base} {size}\n")));
     let text: String = lines.chain([END.into()]).collect();
     replace(&folder.named(SEGMENTS), text.as_bytes(), true)
 }
@@ -67,6 +68,11 @@ impl Log {
     /// Whether compaction may have left gaps in this log, here or on the replica from which it was copied.
     pub(super) fn was_compacted(&self) -> bool {
         self.settings().batches.compacted || self.has_list() || self.cleaned_to().is_some()
+    }
+
+    /// Whether the records from this offset on may have replaced earlier ones, here or before they were copied.
+    pub fn may_have_replaced_earlier(&self, from: Offset) -> bool {
+        self.is_compacted_beyond(from) || (self.has_list() && from < self.high_watermark())
     }
 
     /// Stores that the leader has compacted its log.
@@ -111,7 +117,7 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn has_list(&self) -> bool {
+    fn has_list(&self) -> bool {
         self.has_segment_list.load(Ordering::Acquire)
     }
 }

@@ -20,7 +20,7 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -42,6 +42,35 @@ pub(crate) struct Spares {
     /// The log end offset at which they were last searched. A search may read a whole file, so it is not repeated.
     searched_at: Option<Offset>,
     stopped_at: Option<Bookmark>,
+    /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
+    markers: BTreeMap<Offset, SpareBatch>,
+}
+
+impl Spares {
+    pub(super) fn has_marker_at(&self, offset: Offset) -> bool {
+        self.markers.contains_key(&offset)
+    }
+
+    /// Takes the next marker that must be appended before this batch, or in its place if that is an emptied marker.
+    pub(super) fn marker_before(&mut self, next: &BatchHeader) -> Option<Bytes> {
+        while let Some(first) = self
+            .markers
+            .first_entry()
+            .filter(|first| *first.key() <= next.last_offset())
+        {
+            let SpareBatch { header, bytes, .. } = first.remove();
+            let is_emptied = next.is_control() && next.count == 0 && next.producer_id == header.producer_id;
+            if (header.base_offset < next.base_offset || is_emptied) && header.leader_epoch <= next.leader_epoch {
+                return Some(bytes);
+            }
+        }
+        None
+    }
+
+    /// Call this when the log is truncated.
+    pub(super) fn forget_markers(&mut self) {
+        self.markers.clear();
+    }
 }
 
 /// The place in a spare after the last batch that was taken from it.
@@ -70,8 +99,8 @@ enum Wanted {
     Below(Offset),
     /// Only the batch with this base offset.
     Batch(Offset),
-    /// Like `Below`, but there may be gaps between them.
-    SparseBelow(Offset),
+    /// Only the next batch. If it begins a transaction, the spares must have its marker, too.
+    Next,
     /// All intact batches.
     All,
 }
@@ -93,13 +122,14 @@ impl Wanted {
             && match self {
                 Wanted::Below(until) => header.base_offset == end && header.next_offset() <= until,
                 Wanted::Batch(base) => header.base_offset == base,
-                Wanted::SparseBelow(until) => header.next_offset() <= until,
+                Wanted::Next => header.base_offset == end || !next.follows_damage,
                 Wanted::All => true,
             }
     }
 }
 
 /// An intact batch of a spare.
+#[derive(Debug)]
 struct SpareBatch {
     header: BatchHeader,
     bytes: Bytes,
@@ -182,29 +212,27 @@ impl Log {
             }
             spares.stopped_at.take().filter(|at| at.next_offset == end)
         };
-        let position_in = |file: &Range<Offset>| {
-            let bookmark = bookmark.as_ref().filter(|at| at.file == *file);
-            bookmark.map_or(0, |at| at.position)
-        };
         // In a compacted log, a spare may have deleted records, and aborted ones whose marker the leader has removed. So as little
         // as possible is taken.
         let wanted = match undelivered {
             Undelivered::Below(next) => Wanted::Below(next),
             _ if !self.was_compacted() => Wanted::Below(Offset::MAX),
             Undelivered::Batch(base) => Wanted::Batch(base),
-            Undelivered::Unknown => match self.end_of_next_transactions(position_in, leader_epoch) {
-                Ok(Some(until)) => Wanted::SparseBelow(until),
-                Ok(None) | Err(_) => return false,
-            },
+            Undelivered::Unknown => Wanted::Next,
         };
-        for file in self.sorted_spares() {
-            let reached = self.end_offset();
-            let is_needed = match wanted {
-                Wanted::SparseBelow(until) => file.start.max(reached) < file.end.min(until),
-                _ => reached == end && file.contains(&wanted.start(end)),
-            };
-            if is_needed {
-                self.append_from(&file, position_in(&file), wanted, leader_epoch, now);
+        let mut files = self.sorted_spares();
+        files.retain(|offsets| offsets.end > wanted.start(end));
+        // Compaction may have removed the last batches of a spare, so the next one is tried, too.
+        let mut reach = wanted.start(end);
+        for file in files.iter().take_while(|_| self.end_offset() == end) {
+            let bookmark = bookmark.as_ref().filter(|at| at.file == *file);
+            let position = bookmark.map_or(0, |at| at.position);
+            if file.start <= reach {
+                self.append_from(file, position, wanted, leader_epoch, now);
+                let [path, _] = self.spare_paths(file);
+                if bookmark.is_some() && path.metadata().is_ok_and(|file| file.len() == position) {
+                    reach = file.end;
+                }
             }
         }
         let has_grown = self.end_offset() > end;
@@ -221,44 +249,33 @@ impl Log {
         has_grown
     }
 
-    /// The offset after the next batch in the spares. If that batch belongs to a transaction, this is the first offset at which it
-    /// and all that began meanwhile have ended, because the leader may have removed their markers. `None` if the spares
-    /// end or are damaged before that.
-    fn end_of_next_transactions(
+    fn begins_transaction(&self, header: &BatchHeader) -> bool {
+        let open = self
+            .producer(header.producer_id)
+            .and_then(|known| known.txn_first_offset);
+        header.is_transactional() && !header.is_control() && open.is_none()
+    }
+
+    /// Searches the marker of a batch's transaction, from a position in its spare on.
+    fn find_marker(
         &self,
-        position_in: impl Fn(&Range<Offset>) -> u64,
+        of: &BatchHeader,
+        (first, position): (&Range<Offset>, u64),
         epoch: LeaderEpoch,
-    ) -> io::Result<Option<Offset>> {
-        let (mut from, mut open) = (self.end_offset(), HashSet::new());
-        for offsets in self.sorted_spares() {
-            if !offsets.contains(&from) {
-                continue;
-            }
-            let [path, _] = self.spare_paths(&offsets);
-            let file = File::open(path)?;
-            let (mut passed, length) = (position_in(&offsets), file.metadata()?.len());
-            let mut scan = Scan::new(&file, passed, length, offsets.start, WINDOW);
-            while let Some(next) = next_intact(&mut scan, offsets.start, |_| true)? {
-                let header = next.header;
-                passed = scan.position();
-                if header.next_offset() <= from {
-                    continue;
+    ) -> io::Result<Option<SpareBatch>> {
+        for offsets in self
+            .sorted_spares()
+            .iter()
+            .filter(|offsets| offsets.end > of.next_offset())
+        {
+            let [path, _] = self.spare_paths(offsets);
+            let (file, position) = (File::open(path)?, if offsets == first { position } else { 0 });
+            let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
+            while let Some(next) = next_intact(&mut scan, of.next_offset(), |header| self.fits(header, offsets, epoch))?
+            {
+                if next.header.is_control() && next.header.producer_id == of.producer_id {
+                    return Ok(Some(next));
                 }
-                if !self.fits(&header, &offsets, epoch) || (next.follows_damage && header.base_offset > from) {
-                    return Ok(None);
-                }
-                if header.is_control() {
-                    open.remove(&header.producer_id);
-                } else if header.is_transactional() {
-                    open.insert(header.producer_id);
-                }
-                from = header.next_offset();
-                if open.is_empty() {
-                    return Ok(Some(from));
-                }
-            }
-            if passed == length {
-                from = offsets.end;
             }
         }
         Ok(None)
@@ -366,6 +383,12 @@ impl Log {
                 if !wanted.includes(&next, end) {
                     return Ok(());
                 }
+                if wanted == Wanted::Next && self.begins_transaction(&next.header) {
+                    let Some(marker) = self.find_marker(&next.header, (offsets, scan.position()), epoch)? else {
+                        return Ok(());
+                    };
+                    self.writer().spares.markers.insert(marker.header.base_offset, marker);
+                }
                 if next.follows_damage {
                     self.restore_aborts(&aborted, next.header.base_offset, now)?;
                 }
@@ -375,7 +398,7 @@ impl Log {
                     position: scan.position(),
                     next_offset: next.header.next_offset(),
                 });
-                if matches!(wanted, Wanted::Batch(_)) {
+                if matches!(wanted, Wanted::Batch(_) | Wanted::Next) {
                     break;
                 }
             }

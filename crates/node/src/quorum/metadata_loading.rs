@@ -258,7 +258,7 @@ fn open_log(
         || [from - 1, from]
             .into_iter()
             .any(|offset| is_older(log.epoch_at(offset)));
-    if log.end_offset() < from || overtaken {
+    if log.end_offset() < from || (overtaken && !latest.is_some_and(|id| has_epoch_of(&log, id))) {
         let begun = log.truncate_fully_and_start_at(from, now);
         begun.map_err(|error| StoreError::new("cannot begin the metadata log", error.message))?;
     }
@@ -268,4 +268,16 @@ fn open_log(
         return Err(StoreError::damage("metadata is missing", why));
     }
     Ok(log)
+}
+
+/// Whether one of the batches around the end of the snapshot has its epoch. An older epoch beside it is then damage, which no
+/// checksum covers.
+fn has_epoch_of(log: &Log, snapshot: SnapshotId) -> bool {
+    let [last, next] = [snapshot.end_offset - 1, snapshot.end_offset].map(|offset| log.header_at(offset));
+    let before = last.and_then(|last| log.header_at(last.base_offset - 1));
+    let after = next.and_then(|next| log.header_at(next.next_offset()));
+    [before, last, next, after]
+        .iter()
+        .flatten()
+        .any(|header| header.leader_epoch == snapshot.epoch)
 }

@@ -286,7 +286,7 @@ impl Partition {
             if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
                 return self.begin_anew(log, epoch, at, now);
             }
-            let was_compacted = at < log.end_offset() && log.is_compacted_beyond(at);
+            let was_compacted = at < log.end_offset() && log.may_have_replaced_earlier(at);
             log.truncate_to(at, now)?;
             // After an unclean election, the removed records may have replaced earlier ones that the leader still has.
             if was_compacted && !held.may_be_elected && from_negative(theirs.log_start).is_none() {

@@ -95,8 +95,7 @@ impl Log {
         Some(self.cleaning.cleaned_to.load(Ordering::Acquire)).filter(|offset| *offset != NEVER)
     }
 
-    /// Whether records from this offset on may have replaced earlier ones.
-    pub fn is_compacted_beyond(&self, offset: Offset) -> bool {
+    pub(crate) fn is_compacted_beyond(&self, offset: Offset) -> bool {
         self.cleaned_to().is_some_and(|cleaned_to| offset < cleaned_to)
     }
 

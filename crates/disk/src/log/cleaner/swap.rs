@@ -47,18 +47,13 @@ impl Log {
     /// Does everything that needs a new file descriptor, and returns the open folder. If there is none left, the log stays
     /// online, so the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
     fn prepare_swap(&self, writer: &mut Writer, old: &[Arc<Segment>], cleaned: &CleanedSegment) -> io::Result<File> {
-        let had_list = self.has_list();
         self.allow_gaps(writer)?;
         let folder = replace::open(&self.path())?;
-        let is_empty = cleaned.size() == 0;
         // The compacted segment gets the base offset of the first one that it replaces.
-        if let Some((first, merged)) = old.split_first()
-            && (is_empty || !merged.is_empty() || !had_list)
-        {
+        if let Some((first, merged)) = old.split_first() {
             let mut list = segment_list::of(&self.segments());
             list.retain(|base, _| merged.iter().all(|segment| segment.base_offset != *base));
-            list.entry(first.base_offset)
-                .and_modify(|was_empty| *was_empty |= is_empty);
+            list.insert(first.base_offset, Some(first.size().min(cleaned.size())));
             segment_list::write(&self.folder, &list)?;
         }
         Ok(folder)

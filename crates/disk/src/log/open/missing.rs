@@ -166,7 +166,9 @@ impl Opening<'_> {
             // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
             // even if that causes a needless copy.
             None if next.base_offset > self.how.recovery_point => Ok(next.base_offset),
-            None if closed.size() == 0 && listed(closed) != Some(true) => Ok(next.base_offset),
+            None if closed.size() == 0 && listed(closed) != Some(Some(0)) => Ok(next.base_offset),
+            // If the next segment is not listed, this one may have been truncated since.
+            None if listed(next).is_some() && listed(closed).flatten() > Some(closed.size()) => Ok(next.base_offset),
             // Without the list, nothing proves that there was no segment in the gap.
             None if self.listed.is_none() && self.how.is_own && !self.how.clean => Ok(next.base_offset),
             // The list names all flushed segments. If it ends earlier, it was restored from a copy together with this one.

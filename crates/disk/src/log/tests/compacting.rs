@@ -690,7 +690,7 @@ fn the_minimum_lag_protects_records_without_a_timestamp() {
 #[test]
 fn copied_gaps_are_no_losses_after_a_power_failure_although_the_topic_is_not_compacted_any_more() {
     let mut world = World::small_segments();
-    for base_offset in (0..400).step_by(10) {
+    for base_offset in (0..390).step_by(10).chain([381]) {
         let spec = BatchSpec {
             base_offset,
             leader_epoch: 0,
@@ -726,4 +726,24 @@ fn a_retry_is_recognized_after_its_batch_was_compacted_and_the_next_one_truncate
     world.roll_and_clean();
     world.log.truncate_to(2, NOW).unwrap();
     assert!(world.append(&first).unwrap().duplicate);
+}
+
+#[test]
+fn an_older_version_of_a_closed_segment_is_noticed_after_a_power_failure() {
+    let mut world = compacted();
+    world.put("first", Some("value"));
+    let older = world.all_batches().remove(0);
+    world.put("second", Some("value"));
+    world.log.roll(NOW).unwrap();
+    world.put("third", Some("value"));
+    world.log.flush(Offset::MAX, NOW).unwrap();
+    std::fs::write(world.path("00000000000000000000.log"), older).unwrap();
+    world.reopen(
+        false,
+        Known {
+            replicated: true,
+            ..world.known()
+        },
+    );
+    assert!(world.log.doubtful_from().is_some());
 }

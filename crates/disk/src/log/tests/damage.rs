@@ -132,8 +132,8 @@ fn a_wrong_length_before_another_damaged_batch_does_not_end_a_flushed_log() {
 #[test]
 fn a_corrupt_batch_becomes_unreadable_but_later_batches_are_kept() {
     // Changes one field of the second batch: the value, the length, the offset (a bit higher, much higher, much lower),
-    // the epoch, the magic byte, the checksum.
-    for (at, bit) in [(100, 4), (11, 4), (7, 4), (3, 4), (7, 1), (15, 2), (16, 1), (18, 1)] {
+    // the magic byte, the checksum.
+    for (at, bit) in [(100, 4), (11, 4), (7, 4), (3, 4), (7, 1), (16, 1), (18, 1)] {
         for flushed in [0, 6, 12] {
             let mut world = World::with(|settings| settings.index_interval_bytes = 1);
             world.fill(12);
@@ -656,11 +656,7 @@ fn an_only_replica_keeps_intact_batches_around_a_wrong_leader_epoch() {
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[2 * batch.len() + 15] = wrong;
         std::fs::write(path, bytes).unwrap();
-        let known = Known {
-            extent_at_stop: Some(world.log.current_extent()),
-            ..world.known()
-        };
-        world.reopen(false, known);
+        world.crash();
         assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 3], "{wrong}");
         assert_eq!(world.log.latest_epoch(), Some(3), "{wrong}");
     }

@@ -1371,13 +1371,14 @@ fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
 fn a_moved_log_recognizes_the_retry_of_a_deleted_batch() {
     let broker = Broker::start();
     broker.create(0);
-    let log = || broker.dirs.get("t", 0).unwrap();
-    let send = || log().append(&produced(7, 0, 0), &How::client(0), NOW).unwrap();
-    send();
+    let log = |broker: &Broker| broker.dirs.get("t", 0).unwrap();
+    let send = |broker: &Broker| log(broker).append(&produced(7, 0, 0), &How::client(0), NOW).unwrap();
+    send(&broker);
     broker.fill(0, 1);
-    log().delete_records(1).unwrap();
+    log(&broker).delete_records(2).unwrap();
     broker.move_without_flush();
-    assert!(send().duplicate);
+    assert!(send(&broker).duplicate);
+    assert!(send(&broker.restart(true).0).duplicate);
 }
 
 #[test]

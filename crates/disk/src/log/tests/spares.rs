@@ -2,10 +2,12 @@
 
 use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, World, batch_of, marker, transactional};
-use crate::log::{How, Undelivered};
+use crate::log::{How, Missed, Undelivered};
 use crate::storage::limits::disk_space;
 use bytes::Bytes;
+use ottla_base::record::batch::Batch;
 use ottla_base::record::build::BatchSpec;
+use ottla_base::record::retain;
 use ottla_base::types::Offset;
 
 const COUNT: Offset = 20;
@@ -220,11 +222,19 @@ fn a_compacted_log_takes_a_transaction_from_its_spares_together_with_the_marker(
             .append(&marker(producer, 0, commit), &How::coordinator(0), NOW)
             .unwrap();
     }
-    let transactions = world.all_batches();
     world.put("later", Some("value"));
+    let whole = world.all_batches();
     world.log.truncate_fully_to_copy(0, NOW).unwrap();
-    world.log.append_spare(Undelivered::Unknown, 0, NOW);
-    assert_eq!(world.all_batches(), transactions);
+    for end in [1, 2] {
+        world.log.append_spare(Undelivered::Unknown, 0, NOW);
+        assert_eq!(world.log.end_offset(), end);
+    }
+    // The leader has removed the first marker, and emptied the second one.
+    let emptied = retain::emptied(&Batch::parse(&whole[3]).unwrap().header).to_bytes();
+    let fetched = Bytes::from([&emptied[..], &whole[4]].concat());
+    assert_ne!(world.log.missed_in(&fetched, NOW), Missed::Outcome);
+    world.log.append_as_follower(&fetched, 0, NOW).unwrap();
+    assert_eq!(world.all_batches(), whole);
 }
 
 #[test]

@@ -179,6 +179,8 @@ fn if_a_snapshot_is_unreadable_the_previous_one_or_the_whole_log_is_used() {
         let store = open(&folder);
         commit(&store, &[level(), topic(1)]);
         let name = store.snapshot_if_due(NOW).unwrap().unwrap().id.file_name();
+        // This start stores the offset of the snapshot as that of the log.
+        drop(open(&folder));
         std::fs::remove_file(folder.metadata().join(&name)).unwrap();
         std::fs::write(folder.metadata().join(&name), b"noise").unwrap();
         assert_eq!(&folder.image(), store.committed().image());
@@ -367,4 +369,18 @@ fn an_epoch_that_a_flipped_bit_has_raised_is_noticed() {
             "{case}"
         );
     }
+}
+
+#[test]
+fn an_epoch_that_a_flipped_bit_has_lowered_before_the_snapshot_does_no_harm() {
+    let folder = Folder::formatted();
+    let store = open(&folder);
+    commit(&store, &[level()]);
+    let position = store.files.log.size() as usize;
+    commit(&store, &[topic(1)]);
+    store.snapshot_if_due(NOW).unwrap().unwrap();
+    commit(&store, &[topic(2)]);
+    drop(store);
+    change_log_file(&folder, |bytes| bytes[position + 15] ^= 1);
+    assert_eq!(topics(&folder.image()), ["topic-1", "topic-2"]);
 }
