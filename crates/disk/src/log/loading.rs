@@ -81,12 +81,14 @@ struct FoundFolder {
 impl FoundFolder {
     /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it should contain.
     fn follow_manual_move(&mut self, of_dirs: &[(&Path, Arc<Checkpoints>)]) {
-        let key = (self.topic.clone(), self.partition);
+        let (key, own) = ((self.topic.clone(), self.partition), &self.dir.last_stop);
         let mut closed_in = of_dirs
             .iter()
             .filter(|(_, checkpoints)| checkpoints.closed_sizes.contains_key(&key));
         if let (Some((dir, checkpoints)), None) = (closed_in.next(), closed_in.next())
             && !(self.is_future || self.was_replaced || dir.join(&self.name).exists())
+            // That log dir may have been out of use since an earlier shutdown.
+            && (!own.known_here || checkpoints.closed_sizes.get(&stop_key()) == own.broker_epoch.as_ref())
         {
             self.checkpoints = checkpoints.clone();
         }

@@ -154,7 +154,7 @@ impl Log {
         // The log end offset moves before the files are truncated, so that no reader gets a byte range that is about to
         // disappear.
         // The checkpoint of `cleaned_to` may have been lost, so any closed segment may be compacted.
-        let may_be_compacted = kept < segments.len() && self.was_compacted();
+        let may_be_compacted = kept < segments.len() && self.settings().batches.compacted;
         if may_be_compacted || self.is_compacted_beyond(end) {
             // The remaining snapshots may have transactions as open whose markers compaction has removed.
             self.remove_snapshots()?;

@@ -117,7 +117,7 @@ impl Opening<'_> {
         if !self.how.replicated || is_from_kafka {
             return Ok(());
         }
-        let flushed = self.how.log_start..self.how.recovery_point;
+        let flushed = self.how.log_start.max(self.stored_start)..self.how.recovery_point;
         let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
         if let Some(missing) = self.listed.iter().flat_map(SegmentList::keys).copied().find(is_missing) {
             self.warn(format!("segment {missing} is missing"));

@@ -747,3 +747,22 @@ fn an_older_version_of_a_closed_segment_is_noticed_after_a_power_failure() {
     );
     assert!(world.log.doubtful_from().is_some());
 }
+
+#[test]
+fn listed_segments_that_were_deleted_are_not_missing_even_without_the_leader_epochs() {
+    let mut world = compacted();
+    for _ in 0..2 {
+        world.log.roll(NOW).unwrap();
+        world.put("key", Some("value"));
+    }
+    world.log.delete_records(1).unwrap();
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 1);
+    let known = Known {
+        replicated: true,
+        extent_at_stop: Some(world.log.current_extent()),
+        ..world.stop()
+    };
+    std::fs::remove_file(world.path("leader-epoch-checkpoint")).unwrap();
+    world.reopen(true, known);
+    assert_eq!(world.log.doubtful_from(), None);
+}
