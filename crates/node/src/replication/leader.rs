@@ -78,8 +78,9 @@ struct Follower {
 struct Progress {
     /// The highest offset that it has asked for.
     furthest: Offset,
-    since: Uptime,
-    /// The time from `since` to its latest fetch. A follower that does not fetch may only be throttled, or restarting.
+    /// The time of its latest fetch; `None` if the throttle has held that back.
+    latest: Option<Uptime>,
+    /// The time between its fetches since it got that far. A follower that does not fetch may only be throttled, or restarting.
     stuck_ms: i64,
 }
 
@@ -217,11 +218,13 @@ impl Leader {
             && let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id)
         {
             match &mut follower.progress {
-                Some(known) if reached <= known.furthest => known.stuck_ms = now() - known.since,
+                Some(known) if reached <= known.furthest => {
+                    known.stuck_ms += known.latest.replace(now()).map_or(0, |latest| now() - latest);
+                }
                 progress => {
                     *progress = Some(Progress {
                         furthest: reached,
-                        since: now(),
+                        latest: Some(now()),
                         stuck_ms: 0,
                     })
                 }
@@ -262,10 +265,12 @@ impl Leader {
                 .all(|follower| follower.progress.is_some_and(is_stuck))
     }
 
-    /// Call this if the throttle is exceeded. Returns whether it applies to this follower, which then does not count as stuck.
+    /// Call this if the throttle is exceeded. Returns whether it applies to this follower, whose wait then does not count as being stuck.
     pub(crate) fn hold_back(&mut self, id: NodeId) -> bool {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
-            follower.progress = None;
+            // One that has already fetched in vain would not get further without the throttle.
+            let untried = follower.progress.iter_mut().filter(|known| known.stuck_ms == 0);
+            untried.for_each(|known| known.latest = None);
         }
         !self.is_in_sync(id)
     }

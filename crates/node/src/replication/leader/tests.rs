@@ -255,12 +255,13 @@ fn a_follower_may_still_join_as_long_as_it_makes_progress() {
         leader.admits(3, 10, LAG, || now);
     }
     assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2]);
+    leader.hold_back(2);
     leader.admits(2, 30, LAG, || now + LAG);
+    assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2], "it was only throttled");
+    leader.admits(2, 30, LAG, || now + 2 * LAG);
     assert_eq!(leader.late_followers(LAG).count(), 0);
     assert_eq!(
         [10, 30].map(|offset| leader.are_all_stuck_by(offset, LAG)),
         [false, true]
     );
-    leader.hold_back(3);
-    assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [3], "it is only throttled");
 }
