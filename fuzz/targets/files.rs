@@ -130,6 +130,7 @@ pub fn partition(data: &[u8]) {
             replicated: false,
             extent_at_stop: None,
             is_own: true,
+            is_foreign: false,
             cleaned_to: None,
             now: NOW,
         };

@@ -52,6 +52,7 @@ fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
         replicated: false,
         extent_at_stop: None,
         is_own: true,
+        is_foreign: false,
         cleaned_to: None,
         now: NOW,
     };

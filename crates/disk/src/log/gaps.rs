@@ -22,6 +22,11 @@ pub enum Missed {
 }
 
 impl Log {
+    /// Whether anything shows that a hole in this log may have had transaction markers.
+    pub fn has_transactions(&self) -> bool {
+        self.saw_transactions() || self.listed_aborted() > 0 || !self.ongoing_transactions().is_empty()
+    }
+
     /// Looks at batches from the leader before they are appended.
     pub fn missed_in(&self, records: &[u8], now: Timestamp) -> Missed {
         let expired = || now.saturating_sub(self.settings().delete_retention_ms);
@@ -40,7 +45,7 @@ impl Log {
                     .filter(BatchHeader::is_control)
                     .any(|marker| marker.producer_id == header.producer_id)
             };
-            let is_in_spare = || self.writer().spares.has_marker_at(header.base_offset);
+            let is_in_spare = || self.writer().spares.markers.contains_key(&header.base_offset);
             if header.is_control() && header.count == 0 && is_open().is_some() && !was_ended() && !is_in_spare() {
                 return Missed::Outcome;
             }

@@ -107,7 +107,8 @@ impl FoundFolder {
             high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
             replicated,
             extent_at_stop: self.extent_at_stop(&key, topic_id),
-            is_own: self.dir.last_stop.known_here && !is_foreign,
+            is_own: self.dir.last_stop.known_here,
+            is_foreign,
             cleaned_to: offset(&checkpoints.cleaned),
             now,
         }

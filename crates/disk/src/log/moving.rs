@@ -262,8 +262,9 @@ impl Hosted {
 /// The copy has not seen the producers whose batches were deleted, and would write their retries again.
 fn inherit_producers(log: &Log, copy: &Log) {
     let producers = log.writer().producers.clone();
+    let markers = log.writer().spares.markers.clone();
     let mut writer = copy.writer();
-    writer.producers = producers;
+    (writer.producers, writer.spares.markers) = (producers, markers);
     // The next snapshot must be written even if nothing is appended.
     writer.last_snapshot -= 1;
     copy.publish_unstable(&writer);

@@ -53,6 +53,8 @@ pub struct OpenHow {
     /// Whether Ottla has used the log dir before. Unlike Kafka, it writes empty transaction indexes, too, so a missing
     /// one was lost.
     pub is_own: bool,
+    /// Whether the folder was put here by hand, so that its recovery point is unknown. All its records count as flushed.
+    pub is_foreign: bool,
     /// How far the log was compacted, according to the cleaner's checkpoint.
     pub cleaned_to: Option<Offset>,
     pub now: Timestamp,
@@ -139,7 +141,7 @@ impl Log {
         opening.find_log_start(&inventory)?;
         opening.report.deleted_below = opening.how.log_start;
         // Otherwise old damage among deleted records would end a log that has lost its recovery point.
-        opening.how.recovery_point = opening.how.recovery_point.max(opening.how.log_start);
+        opening.raise_recovery_point(Some(opening.how.log_start));
         opening.recall_doubt(&inventory)?;
         opening.identity(inventory.segments.is_empty())?;
         opening.look_for_added_bytes(&inventory)?;
@@ -206,6 +208,11 @@ impl Opening<'_> {
         self.settings.batches.compacted || self.has_segment_list || self.how.cleaned_to.is_some()
     }
 
+    /// Damage below this offset is fenced off, and does not end the log.
+    fn raise_recovery_point(&mut self, to: Option<Offset>) {
+        self.how.recovery_point = self.how.recovery_point.max(to.unwrap_or(0));
+    }
+
     fn note_strange(&mut self, inventory: &Inventory) {
         if !inventory.strange.is_empty() {
             self.warn(format!(
@@ -221,6 +228,7 @@ impl Opening<'_> {
         let (claimed, stored) = (self.how.log_start, self.stored_start);
         // The metadata log begins at its oldest snapshot. If that is lost, the records before it are needed again.
         if claimed == stored || self.settings.forbids_gaps {
+            self.raise_recovery_point(Some(stored));
             return Ok(());
         }
         let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
@@ -271,9 +279,16 @@ impl Opening<'_> {
     fn begin(&mut self, mut inventory: Inventory) -> io::Result<Beginning> {
         let mut epochs;
         (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
+        if self.how.is_foreign {
+            self.raise_recovery_point(inventory.segments.keys().next_back().copied());
+        }
         self.look_for_missing_segments(&inventory, &epochs)?;
         self.look_for_listed_segments(&inventory)?;
         let mut segments = self.segments(&inventory)?;
+        if self.how.is_foreign {
+            let end = self.clean_end(&segments)?;
+            self.raise_recovery_point(end.map(|(end, _)| end));
+        }
         self.verify_txn_indexes(&segments, &inventory)?;
         if self.begin_too_late(&epochs, &segments)? {
             // If Kafka loses this file, it begins a new one at the log end.
@@ -379,7 +394,8 @@ impl Opening<'_> {
         } else {
             self.how.log_start
         };
-        if self.stored_start != on_purpose {
+        // In the metadata log, a higher offset proves how far a lost snapshot reached.
+        if self.stored_start < on_purpose || (self.stored_start > on_purpose && !self.settings.forbids_gaps) {
             // A power failure has lost the file, or Kafka has moved the start.
             start::keep(self.folder, on_purpose)?;
         }

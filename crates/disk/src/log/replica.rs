@@ -551,7 +551,7 @@ impl Log {
     }
 
     /// Whether the log remembers producers that have ended a transaction in it.
-    pub fn saw_transactions(&self) -> bool {
+    pub(crate) fn saw_transactions(&self) -> bool {
         self.writer().producers.saw_transactions()
     }
 

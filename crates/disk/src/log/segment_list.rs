@@ -72,7 +72,8 @@ impl Log {
 
     /// Whether the records from this offset on may have replaced earlier ones, here or before they were copied.
     pub fn may_have_replaced_earlier(&self, from: Offset) -> bool {
-        self.is_compacted_beyond(from) || (self.has_list() && from < self.high_watermark())
+        let may_be_copied = self.settings().batches.compacted && self.has_list();
+        self.is_compacted_beyond(from) || (may_be_copied && from < self.high_watermark())
     }
 
     /// Stores that the leader has compacted its log.

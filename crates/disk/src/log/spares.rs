@@ -39,18 +39,14 @@ const FREE_PERCENT: u64 = 2;
 pub(crate) struct Spares {
     /// The offsets that each file may provide.
     pub files: Vec<Range<Offset>>,
-    /// The log end offset at which they were last searched. A search may read a whole file, so it is not repeated.
-    searched_at: Option<Offset>,
+    /// The log end offset at which they were last searched, and why. A search may read a whole file, so it is not repeated.
+    searched_at: Option<(Offset, Undelivered)>,
     stopped_at: Option<Bookmark>,
     /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
-    markers: BTreeMap<Offset, SpareBatch>,
+    pub(super) markers: BTreeMap<Offset, SpareBatch>,
 }
 
 impl Spares {
-    pub(super) fn has_marker_at(&self, offset: Offset) -> bool {
-        self.markers.contains_key(&offset)
-    }
-
     /// Takes the next marker that must be appended before this batch, or in its place if that is an emptied marker.
     pub(super) fn marker_before(&mut self, next: &BatchHeader) -> Option<Bytes> {
         while let Some(first) = self
@@ -65,11 +61,6 @@ impl Spares {
             }
         }
         None
-    }
-
-    /// Call this when the log is truncated.
-    pub(super) fn forget_markers(&mut self) {
-        self.markers.clear();
     }
 }
 
@@ -95,14 +86,14 @@ pub enum Undelivered {
 /// How much to take from a spare.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wanted {
-    /// The batches below this offset, up to the first damaged one.
+    /// The batches up to the first damaged one.
+    UntilDamage,
+    /// All intact batches below this offset.
     Below(Offset),
     /// Only the batch with this base offset.
     Batch(Offset),
     /// Only the next batch. If it begins a transaction, the spares must have its marker, too.
     Next,
-    /// All intact batches.
-    All,
 }
 
 impl Wanted {
@@ -120,17 +111,17 @@ impl Wanted {
         let header = &next.header;
         header.base_offset >= end
             && match self {
-                Wanted::Below(until) => header.base_offset == end && header.next_offset() <= until,
+                Wanted::UntilDamage => header.base_offset == end,
+                Wanted::Below(until) => header.next_offset() <= until,
                 Wanted::Batch(base) => header.base_offset == base,
                 Wanted::Next => header.base_offset == end || !next.follows_damage,
-                Wanted::All => true,
             }
     }
 }
 
 /// An intact batch of a spare.
-#[derive(Debug)]
-struct SpareBatch {
+#[derive(Clone, Debug)]
+pub(super) struct SpareBatch {
     header: BatchHeader,
     bytes: Bytes,
     follows_damage: bool,
@@ -200,14 +191,13 @@ impl Log {
     /// Continues a follower's log from a spare, because the leader cannot deliver the next records. Returns whether the log
     /// has grown.
     pub fn append_spare(&self, undelivered: Undelivered, leader_epoch: LeaderEpoch, now: Timestamp) -> bool {
-        // Most gaps of a compacted log are no holes.
-        if matches!(undelivered, Undelivered::Below(_)) && self.settings().batches.compacted {
-            return false;
-        }
+        let may_be_no_hole = matches!(undelivered, Undelivered::Below(_)) && self.settings().batches.compacted;
         let end = self.end_offset();
         let bookmark = {
             let spares = &mut self.writer().spares;
-            if spares.searched_at.replace(end) == Some(end) {
+            let before = spares.searched_at.replace((end, undelivered));
+            // A gap in a compacted log counts as a hole only if the leader has failed there before.
+            if before == spares.searched_at || (may_be_no_hole && before != Some((end, Undelivered::Unknown))) {
                 return false;
             }
             spares.stopped_at.take().filter(|at| at.next_offset == end)
@@ -216,7 +206,7 @@ impl Log {
         // as possible is taken.
         let wanted = match undelivered {
             Undelivered::Below(next) => Wanted::Below(next),
-            _ if !self.was_compacted() => Wanted::Below(Offset::MAX),
+            _ if !self.was_compacted() => Wanted::UntilDamage,
             Undelivered::Batch(base) => Wanted::Batch(base),
             Undelivered::Unknown => Wanted::Next,
         };
@@ -263,6 +253,7 @@ impl Log {
         (first, position): (&Range<Offset>, u64),
         epoch: LeaderEpoch,
     ) -> io::Result<Option<SpareBatch>> {
+        let mut has_met_damage = false;
         for offsets in self
             .sorted_spares()
             .iter()
@@ -273,8 +264,11 @@ impl Log {
             let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
             while let Some(next) = next_intact(&mut scan, of.next_offset(), |header| self.fits(header, offsets, epoch))?
             {
+                has_met_damage |= next.follows_damage;
                 if next.header.is_control() && next.header.producer_id == of.producer_id {
-                    return Ok(Some(next));
+                    // After damage, only the epoch can show that this is not the marker of a later transaction.
+                    let raised_by = next.header.producer_epoch.saturating_sub(of.producer_epoch);
+                    return Ok((raised_by == 1 || !has_met_damage).then_some(next));
                 }
             }
         }
@@ -315,7 +309,7 @@ impl Log {
             );
             self.doubt_end();
             for file in files.iter().filter(|offsets| offsets.end > end) {
-                self.append_from(file, 0, Wanted::All, leader_epoch, now);
+                self.append_from(file, 0, Wanted::Below(Offset::MAX), leader_epoch, now);
                 // The disk may not have room for all of them twice.
                 self.release_spares(&mut self.writer(), now);
                 self.guarded(self.delete_expired_files(now))?;
@@ -367,8 +361,8 @@ impl Log {
             crash_point::before_opening()?;
             let file = File::open(&path)?;
             // Only this mode passes over damage.
-            let aborted = if wanted == Wanted::All {
-                read_aborted(&aborted)
+            let aborted = if let Wanted::Below(until) = wanted {
+                Vec::from_iter(read_aborted(&aborted).into_iter().filter(|txn| txn.last_offset < until))
             } else {
                 Vec::new()
             };
@@ -381,7 +375,7 @@ impl Log {
                     self.end_offset()
                 };
                 if !wanted.includes(&next, end) {
-                    return Ok(());
+                    return self.restore_aborts(&aborted, next.header.base_offset, now);
                 }
                 if wanted == Wanted::Next && self.begins_transaction(&next.header) {
                     let Some(marker) = self.find_marker(&next.header, (offsets, scan.position()), epoch)? else {

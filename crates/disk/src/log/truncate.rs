@@ -104,7 +104,7 @@ impl Log {
     /// crash halfway would look like a loss.
     fn forget_flushed(&self, writer: &mut Writer, from: Offset) -> io::Result<()> {
         writer.flushing_to = writer.flushing_to.min(from);
-        writer.spares.forget_markers();
+        writer.spares.markers.clear();
         // Lowered in memory first, because the checkpoint is also written periodically.
         self.recovery_point.fetch_min(from, Ordering::AcqRel);
         self.cleaning.cut_to(from);

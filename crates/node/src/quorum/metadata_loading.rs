@@ -238,6 +238,7 @@ fn open_log(
         replicated: false,
         extent_at_stop: None,
         is_own: false,
+        is_foreign: false,
         cleaned_to: None,
         now,
     };

@@ -95,7 +95,7 @@ impl Partition {
             log.end_of_damage_around(offset)
                 .filter(|_| self.are_followers_stuck_by(offset))
         };
-        let may_skip = |next: &Offset| *next < log.end_offset() && !log.saw_transactions();
+        let may_skip = |next: &Offset| *next < log.end_offset() && !log.has_transactions();
         next.filter(may_skip).unwrap_or(offset)
     }
 

@@ -259,3 +259,14 @@ fn spares_are_kept_on_a_disk_that_is_95_percent_full() {
         .make_room_for(free.saturating_sub(total / 20), &mut world.log.writer());
     assert!(world.log.append_spare(Undelivered::Unknown, 0, NOW));
 }
+
+#[test]
+fn a_hole_is_filled_with_all_intact_batches_of_a_spare() {
+    for is_compacted in [false, true] {
+        let (mut world, _) = cut_log();
+        world.set(|settings| settings.batches.compacted = is_compacted);
+        while world.log.append_spare(Undelivered::Unknown, 0, NOW) {}
+        world.log.append_spare(Undelivered::Below(9), 0, NOW);
+        assert_eq!(world.read_from(5).unwrap(), [5, 6, 8]);
+    }
+}

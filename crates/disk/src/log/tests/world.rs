@@ -169,6 +169,7 @@ impl World {
             replicated: known.replicated,
             extent_at_stop: known.extent_at_stop,
             is_own: true,
+            is_foreign: false,
             cleaned_to: None,
             now: self.now,
         };

@@ -384,3 +384,19 @@ fn an_epoch_that_a_flipped_bit_has_lowered_before_the_snapshot_does_no_harm() {
     change_log_file(&folder, |bytes| bytes[position + 15] ^= 1);
     assert_eq!(topics(&folder.image()), ["topic-1", "topic-2"]);
 }
+
+#[test]
+fn a_log_does_not_replace_a_lost_snapshot_if_it_lacks_some_of_its_records() {
+    let folder = Folder::empty();
+    let store = open(&folder);
+    commit(&store, &[level()]);
+    let position = store.files.log.size() as usize;
+    commit(&store, &[topic(1)]);
+    let name = store.snapshot_if_due(NOW).unwrap().unwrap().id.file_name();
+    drop(open(&folder));
+    std::fs::remove_file(folder.metadata().join(name)).unwrap();
+    change_log_file(&folder, |bytes| bytes[position..].fill(0));
+    for start in 0..2 {
+        assert!(folder.open(&[]).is_err(), "{start}");
+    }
+}
