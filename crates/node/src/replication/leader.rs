@@ -45,6 +45,10 @@ pub struct Leader {
 /// A follower is close to the end of the log if it has all records that are older than this.
 const CLOSE_BEHIND_MS: i64 = 500;
 
+/// A follower skips a hole only after it has repeated its fetch this often. Time alone proves nothing, because it may have been
+/// restarted before it could look into its spares.
+const STUCK_AFTER: u32 = 3;
+
 /// The lowest offset that followers may fetch, and the fetches from there on.
 #[derive(Debug)]
 struct Floor {
@@ -82,6 +86,8 @@ struct Progress {
     latest: Option<Uptime>,
     /// The time between its fetches since it got that far. A follower that does not fetch may only be throttled, or restarting.
     stuck_ms: i64,
+    /// The offset of its latest fetch, and how often in a row it has repeated that.
+    repeated: (Offset, u32),
 }
 
 /// The time of a follower's previous fetch, and the leader's log end offset at that time.
@@ -219,6 +225,8 @@ impl Leader {
         {
             match &mut follower.progress {
                 Some(known) if reached <= known.furthest => {
+                    let (before, times) = known.repeated;
+                    known.repeated = (reached, if before == reached { times.saturating_add(1) } else { 0 });
                     known.stuck_ms += known.latest.replace(now()).map_or(0, |latest| now() - latest);
                 }
                 progress => {
@@ -226,6 +234,7 @@ impl Leader {
                         furthest: reached,
                         latest: Some(now()),
                         stuck_ms: 0,
+                        repeated: (reached, 0),
                     })
                 }
             }
@@ -257,7 +266,8 @@ impl Leader {
 
     /// Whether all followers have fetched in vain for this long, and none from beyond this offset.
     pub(crate) fn are_all_stuck_by(&self, offset: Offset, for_ms: i64) -> bool {
-        let is_stuck = |known: Progress| known.furthest <= offset && known.stuck_ms >= for_ms;
+        let is_stuck =
+            |known: Progress| known.furthest <= offset && known.stuck_ms >= for_ms && known.repeated.1 >= STUCK_AFTER;
         self.is_alone()
             && self
                 .followers

@@ -260,6 +260,8 @@ fn a_follower_may_still_join_as_long_as_it_makes_progress() {
     assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2], "it was only throttled");
     leader.admits(2, 30, LAG, || now + 2 * LAG);
     assert_eq!(leader.late_followers(LAG).count(), 0);
+    assert!(!leader.are_all_stuck_by(30, LAG), "it may have been restarted");
+    leader.admits(2, 30, LAG, || now + 2 * LAG);
     assert_eq!(
         [10, 30].map(|offset| leader.are_all_stuck_by(offset, LAG)),
         [false, true]
