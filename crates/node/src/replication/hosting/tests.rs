@@ -483,7 +483,8 @@ async fn a_replica_of_a_failed_dir_is_created_anew_if_it_is_reassigned_away_and_
 
 #[test]
 fn the_default_size_limit_does_not_delete_the_state_of_share_groups() {
-    let config = crate::quorum::testing::config(&[("log.retention.bytes", "1000")]);
+    let given = Properties::from([("log.retention.bytes".into(), "1000".into())]);
+    let config = BrokerConfig::from_properties(&given).unwrap();
     for (topic, limit) in [("t", 1_000), ("__share_group_state", -1)] {
         let mut replay = Replay::default();
         let own = ottla_schema::config_record::ConfigRecord {
