@@ -40,10 +40,6 @@ const UNKNOWN: u32 = u32::MAX;
 /// Entries were removed or replaced since the last flush, so the disk may still have the old ones.
 const REPLACED: u32 = u32::MAX - 1;
 
-/// How many entries `walk` reads at first. Each further block is larger, but most callers need no more than the first.
-const FIRST_BLOCK: u32 = 32;
-const LARGEST_BLOCK: u32 = 2_048;
-
 /// The suffix of a file that was set aside, so that a new one can take its name: 0 for none, 1 for `.deleted`, and a
 /// larger number for `.<number>.deleted`, which is used if an older file is already called `.deleted`.
 #[derive(Debug, Default)]
@@ -134,27 +130,13 @@ impl<const N: usize> EntryFile<N> {
         Ok((read == N).then_some(entry))
     }
 
-    /// Passes the entries from `first` on to `visit`, until that returns `false`. Reads them in blocks, because there
-    /// may be hundreds of thousands.
-    pub fn walk(&self, first: u32, mut visit: impl FnMut(&[u8; N]) -> bool) -> io::Result<()> {
-        let (mut next, count, mut block) = (first, self.count(), FIRST_BLOCK);
-        if next >= count {
-            return Ok(());
-        }
+    /// Reads up to `count` entries from index `first` on.
+    pub fn read(&self, first: u32, count: u32) -> io::Result<Vec<[u8; N]>> {
         let file = self.file.get(|| self.path())?;
-        let mut bytes = Vec::new();
-        while next < count {
-            let wanted = block.min(count - next);
-            bytes.resize(wanted as usize * N, 0);
-            let read = read_on(Thread::MayServeClients, &file, &mut bytes, u64::from(next) * N as u64)?;
-            let (entries, _) = bytes.get(..read).unwrap_or_default().as_chunks();
-            if !entries.iter().all(&mut visit) || read < bytes.len() {
-                return Ok(());
-            }
-            next += wanted;
-            block = (4 * block).min(LARGEST_BLOCK);
-        }
-        Ok(())
+        let (mut entries, position) = (vec![[0; N]; count as usize], u64::from(first) * N as u64);
+        let read = read_on(Thread::MayServeClients, &file, entries.as_flattened_mut(), position)?;
+        entries.truncate(read / N);
+        Ok(entries)
     }
 
     pub fn last(&self) -> io::Result<Option<[u8; N]>> {

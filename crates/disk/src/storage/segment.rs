@@ -624,10 +624,8 @@ impl Segment {
         self.damage.write().retain(|damage| damage.from < position);
         self.index.truncate(position as u32)?;
         self.time_index.truncate(offset)?;
-        if position == 0 {
-            self.txn_index.file.forget_if_deleted();
-        }
-        self.txn_index.truncate(offset)?;
+        self.txn_index
+            .truncate(if position == 0 { self.base_offset } else { offset })?;
         let last = self.time_index.last()?;
         let (largest, last_indexed) = self.walk_for_largest(last.unwrap_or(TimeEntry {
             timestamp: NO_TIMESTAMP,

@@ -2,17 +2,23 @@
 //!
 //! A fetch with `read_committed` returns the entries that overlap its records, so that the consumer can skip them. A
 //! transaction is listed in the segment that has its marker, which may be a later one than that of its records.
+//!
+//! The format has no checksum, and one wrong bit would make aborted records visible. So a summary of each block of entries
+//! stays in memory, and every read is checked against it. It also tells which blocks a fetch need not read.
 
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::{Folder, TXN_INDEX};
-use ottla_base::locks::atomic::{AtomicU32, Ordering};
+use ottla_base::locks::Mutex;
 use ottla_base::types::{Offset, ProducerId, part};
 use std::io;
 use std::sync::Arc;
 
 /// A version in 2 bytes, and four numbers of 8 bytes each.
 pub const ENTRY: usize = 34;
+
+/// How many entries share one summary.
+const BLOCK: u32 = 128;
 
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,61 +32,103 @@ pub struct AbortedTxn {
     pub last_stable_offset: Offset,
 }
 
+/// The summary of consecutive entries as they were written. Damage to the file does not change it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Block {
+    /// The index of its first entry in the file.
+    start: u32,
+    count: u32,
+    /// The checksums of the file up to the start and up to the end of this block.
+    checksum_before: u32,
+    checksum: u32,
+    first_marker: Offset,
+    last_marker: Offset,
+    /// The lowest first offset of its transactions. `Offset::MIN` if it is known to be damaged, so that no reader skips it.
+    first_offset: Offset,
+    last_stable_offset: Offset,
+}
+
+/// Adds the next entry of a file to its summaries.
+fn summarize(blocks: &mut Vec<Block>, entry: &[u8; ENTRY]) {
+    let txn = decode(entry).unwrap_or(AbortedTxn {
+        producer_id: -1,
+        first_offset: Offset::MIN,
+        last_offset: Offset::MAX,
+        last_stable_offset: Offset::MIN,
+    });
+    let (start, checksum) = blocks
+        .last()
+        .map_or((0, 0), |last| (last.start + last.count, last.checksum));
+    let mut block = blocks.pop_if(|last| last.count < BLOCK).unwrap_or(Block {
+        start,
+        count: 0,
+        checksum_before: checksum,
+        checksum,
+        first_marker: txn.last_offset,
+        last_marker: txn.last_offset,
+        first_offset: txn.first_offset,
+        last_stable_offset: txn.last_stable_offset,
+    });
+    block.count += 1;
+    block.checksum = crc32c::crc32c_append(checksum, entry);
+    block.first_offset = block.first_offset.min(txn.first_offset);
+    (block.last_marker, block.last_stable_offset) = (txn.last_offset, txn.last_stable_offset);
+    blocks.push(block);
+}
+
+impl Block {
+    fn matches(&self, entries: &[[u8; ENTRY]]) -> bool {
+        self.first_offset >= 0 && crc32c::crc32c_append(self.checksum_before, entries.as_flattened()) == self.checksum
+    }
+}
+
 /// The transaction index of a segment.
 pub struct TxnIndex {
     pub file: EntryFile<ENTRY>,
-    /// The checksum of all entries as they were written. Damage to the file does not change it.
-    checksum: AtomicU32,
+    /// An entry is added here after it was written, and removed here before the file is cut. No other lock is taken under this one.
+    blocks: Mutex<Vec<Block>>,
 }
 
 impl TxnIndex {
     pub fn new(folder: &Arc<Folder>, base_offset: Offset, pool: &Arc<FilePool>) -> TxnIndex {
         TxnIndex {
             file: EntryFile::new(folder, base_offset, TXN_INDEX, pool),
-            checksum: AtomicU32::new(0),
+            blocks: Mutex::new(Vec::new()),
         }
     }
 
     pub fn push(&self, aborted: &AbortedTxn) -> io::Result<()> {
         let entry = encode(aborted);
         self.file.push(&entry, None)?;
-        self.checksum
-            .store(crc32c::crc32c_append(self.checksum(), &entry), Ordering::Release);
+        summarize(&mut self.blocks.lock(), &entry);
         Ok(())
     }
 
+    /// The checksum of all entries as they were written.
     pub fn checksum(&self) -> u32 {
-        self.checksum.load(Ordering::Acquire)
+        self.blocks.lock().last().map_or(0, |last| last.checksum)
     }
 
     /// Uses an existing file of `length` bytes. Returns `false` if one of its entries is incomplete or invalid.
     pub fn adopt(&self, length: u64) -> io::Result<bool> {
-        if !self.file.adopt(length) {
-            return Ok(false);
+        let is_whole = self.file.adopt(length);
+        let (mut blocks, mut valid) = (Vec::new(), 0);
+        for start in (0..self.file.count()).step_by(BLOCK as usize) {
+            for entry in self.file.read(start, BLOCK)? {
+                summarize(&mut blocks, &entry);
+                valid += u32::from(decode(&entry).is_some());
+            }
         }
-        let (checksum, is_valid) = self.read_checksum()?;
-        self.checksum.store(checksum, Ordering::Release);
-        Ok(is_valid)
+        *self.blocks.lock() = blocks;
+        Ok(is_whole && valid == self.file.count())
     }
 
     /// Uses a file that was just written with these entries.
     pub fn adopt_entries(&self, aborted: &[AbortedTxn]) {
         self.file.adopt_count(aborted.len());
-        let checksum = aborted
-            .iter()
-            .fold(0, |checksum, txn| crc32c::crc32c_append(checksum, &encode(txn)));
-        self.checksum.store(checksum, Ordering::Release);
-    }
-
-    /// The checksum of the file, and whether all its entries are valid.
-    fn read_checksum(&self) -> io::Result<(u32, bool)> {
-        let (mut checksum, mut valid) = (0, 0);
-        self.file.walk(0, |entry| {
-            checksum = crc32c::crc32c_append(checksum, entry);
-            valid += u32::from(decode(entry).is_some());
-            true
-        })?;
-        Ok((checksum, valid == self.file.count()))
+        let mut blocks = Vec::new();
+        aborted.iter().for_each(|txn| summarize(&mut blocks, &encode(txn)));
+        *self.blocks.lock() = blocks;
     }
 
     /// Replaces all entries. Without any, the file is removed.
@@ -94,48 +142,64 @@ impl TxnIndex {
         Ok(())
     }
 
-    /// Removes transactions whose marker is at `offset` or later. Damaged entries stay, so that readers notice them.
+    /// Removes transactions whose marker is at `offset` or later. Damaged entries may stay, so that readers notice them.
     pub fn truncate(&self, offset: Offset) -> io::Result<()> {
-        let kept = self
-            .file
-            .last_where(|entry| decode(entry).is_none_or(|txn| txn.last_offset < offset))?;
-        let count = kept.map_or(0, |(index, _)| index + 1);
-        if count == self.file.count() {
-            return Ok(());
+        let mut blocks = self.blocks.lock().clone();
+        blocks.truncate(blocks.partition_point(|block| block.first_marker < offset));
+        if let Some(block) = blocks.pop_if(|last| last.last_marker >= offset) {
+            let entries = self.file.read(block.start, block.count)?;
+            let stays = |entry: &&[u8; ENTRY]| decode(entry).is_none_or(|txn| txn.last_offset < offset);
+            let kept = entries.iter().take_while(stays);
+            if block.matches(&entries) {
+                kept.for_each(|entry| summarize(&mut blocks, entry));
+            } else {
+                // It keeps a checksum that does not fit the file, so that the next start rebuilds that.
+                blocks.push(Block {
+                    count: kept.count().max(1) as u32,
+                    last_marker: offset - 1,
+                    first_offset: Offset::MIN,
+                    ..block
+                });
+            }
         }
-        let was_intact = self.read_checksum()?.0 == self.checksum();
-        self.file.truncate(count)?;
-        // A damaged file keeps a checksum that does not fit it, so that the next start rebuilds it.
-        if was_intact {
-            self.checksum.store(self.read_checksum()?.0, Ordering::Release);
-        }
-        Ok(())
+        let count = blocks.last().map_or(0, |last| last.start + last.count);
+        *self.blocks.lock() = blocks;
+        self.file.truncate(count)
     }
 
     /// Adds the transactions that overlap `from..until` to `found`. Returns `true` if later segments cannot contain any
     /// more of them. Fails with `InvalidData` if an entry is damaged or missing.
     pub fn collect(&self, from: Offset, until: Offset, found: &mut Vec<AbortedTxn>) -> io::Result<bool> {
-        // The entries are sorted by the offset of their markers, so earlier ones can be skipped.
-        let over = self
-            .file
-            .last_where(|entry| decode(entry).is_some_and(|txn| txn.last_offset < from))?;
-        let (mut next, count) = (over.map_or(0, |(index, _)| index + 1), self.file.count());
-        let mut is_last = false;
-        self.file.walk(next, |entry| {
-            let Some(txn) = decode(entry) else { return false };
-            next += 1;
-            if txn.last_offset >= from && txn.first_offset < until {
-                found.push(txn);
+        let mut start = 0;
+        while let Some(block) = self.next_block(start, from, until) {
+            if block.first_offset < until {
+                let entries = self.file.read(block.start, block.count)?;
+                if !block.matches(&entries) {
+                    // A truncation may have removed entries meanwhile.
+                    if self.next_block(start, from, until) != Some(block) {
+                        continue;
+                    }
+                    let message = format!("{} is damaged", self.file.path().display());
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+                }
+                let aborted = entries.iter().filter_map(decode);
+                found.extend(aborted.filter(|txn| txn.last_offset >= from && txn.first_offset < until));
             }
-            is_last = txn.last_stable_offset >= until;
-            !is_last
-        })?;
-        // A truncation may have removed entries meanwhile.
-        if !is_last && next < count.min(self.file.count()) {
-            let message = format!("entry {next} of {} is damaged", self.file.path().display());
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+            if block.last_stable_offset >= until {
+                return Ok(true);
+            }
+            start = block.start + BLOCK;
         }
-        Ok(is_last)
+        Ok(false)
+    }
+
+    /// The first block from entry `start` on that may overlap `from..until`, or after which none can.
+    fn next_block(&self, start: u32, from: Offset, until: Offset) -> Option<Block> {
+        let blocks = self.blocks.lock();
+        let first = blocks.partition_point(|block| block.last_marker < from);
+        let mut rest = blocks.iter().skip(first.max((start / BLOCK) as usize));
+        rest.find(|block| block.first_offset < until || block.last_stable_offset >= until)
+            .copied()
     }
 }
 
@@ -158,4 +222,85 @@ pub(crate) fn decode(bytes: &[u8; ENTRY]) -> Option<AbortedTxn> {
     };
     let sound = bytes[..2] == [0, 0] && txn.first_offset >= 0 && txn.first_offset < txn.last_offset;
     sound.then_some(txn)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::system::Scratch;
+
+    /// 1,000 short transactions, and a long one that began before them and ends after the first 700.
+    fn index() -> (Scratch, TxnIndex, Vec<AbortedTxn>) {
+        let scratch = Scratch::make().unwrap();
+        let folder = Arc::new(Folder::new(scratch.path().into()));
+        let index = TxnIndex::new(&folder, 0, &FilePool::new(8));
+        let all = Vec::from_iter((0..=1_000).map(|number| AbortedTxn {
+            producer_id: number,
+            first_offset: if number == 700 { 0 } else { 2 * number + 1 },
+            last_offset: 2 * number + 2,
+            last_stable_offset: if number < 700 { 0 } else { 2 * number + 3 },
+        }));
+        all.iter().for_each(|txn| index.push(txn).unwrap());
+        (scratch, index, all)
+    }
+
+    fn collect(index: &TxnIndex, from: Offset, until: Offset) -> Result<Vec<AbortedTxn>, io::ErrorKind> {
+        let mut found = Vec::new();
+        index.collect(from, until, &mut found).map_err(|error| error.kind())?;
+        Ok(found)
+    }
+
+    fn flip(index: &TxnIndex, position: usize) {
+        let mut bytes = std::fs::read(index.file.path()).unwrap();
+        bytes[position] ^= 1;
+        std::fs::write(index.file.path(), bytes).unwrap();
+    }
+
+    #[test]
+    fn exactly_the_overlapping_transactions_are_found_after_any_truncation() {
+        let (_scratch, index, mut all) = index();
+        for end in [3_000, 1_500, 515, 514, 513, 512, 3, 0] {
+            index.truncate(end).unwrap();
+            all.retain(|txn| txn.last_offset < end);
+            for (from, until) in (0..2_010)
+                .flat_map(|from| [(from, from + 1), (from, from + 300)])
+                .step_by(3)
+            {
+                let overlaps = |txn: &AbortedTxn| txn.last_offset >= from && txn.first_offset < until;
+                let expected = all.iter().copied().filter(overlaps).collect();
+                assert_eq!(collect(&index, from, until), Ok(expected), "{from}..{until} of {end}");
+            }
+            assert_eq!(
+                index.checksum(),
+                crc32c::crc32c(&std::fs::read(index.file.path()).unwrap())
+            );
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_in_any_field_is_noticed() {
+        let (_scratch, index, _) = index();
+        for position in 300 * ENTRY..301 * ENTRY {
+            flip(&index, position);
+            assert_eq!(collect(&index, 601, 602), Err(io::ErrorKind::InvalidData), "{position}");
+            flip(&index, position);
+        }
+    }
+
+    #[test]
+    fn a_long_transaction_does_not_make_a_fetch_read_all_later_entries() {
+        let (_scratch, index, all) = index();
+        flip(&index, 300 * ENTRY);
+        assert_eq!(collect(&index, 0, 2), Ok(vec![all[0], all[700]]));
+    }
+
+    #[test]
+    fn damage_is_gone_once_its_block_is_truncated() {
+        let (_scratch, index, all) = index();
+        flip(&index, 300 * ENTRY);
+        index.truncate(700).unwrap();
+        assert!(collect(&index, 0, 700).is_err());
+        index.truncate(100).unwrap();
+        assert_eq!(collect(&index, 0, 700).unwrap(), all[..49]);
+    }
 }

@@ -143,7 +143,7 @@ fn expired<'a>(
         return Some(Vec::new());
     };
     // The retention of an empty group counts from the moment when it became empty (KIP-211). `None` means that it
-    // counts from each commit. So it does for later commits, which Kafka may delete at once.
+    // counts from each commit. A commit after that moment gets the full retention, too.
     let since_empty = match (group.protocol_type(), group.state()) {
         // Clients that store offsets without being a member of a group.
         ("", _) => None,
