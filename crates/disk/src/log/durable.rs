@@ -30,7 +30,7 @@ impl Log {
             return Ok(());
         };
         seal(active, writer)?;
-        if self.settings().forbids_gaps {
+        if self.settings().is_metadata_log {
             active.flush()?;
             replace::sync_folder(&self.path())?;
         } else if self.settings().preallocate && self.recovery_point().max(writer.flushing_to) >= self.end_offset() {

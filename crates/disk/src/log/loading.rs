@@ -86,6 +86,7 @@ impl FoundFolder {
             .iter()
             .filter(|(_, checkpoints)| checkpoints.closed_sizes.contains_key(&key));
         if let (Some((dir, checkpoints)), None) = (closed_in.next(), closed_in.next())
+            && *dir != self.dir.path()
             && !(self.is_future || self.was_replaced || dir.join(&self.name).exists())
             // That log dir may have been out of use since an earlier shutdown.
             && (!own.known_here || checkpoints.closed_sizes.get(&stop_key()) == own.broker_epoch.as_ref())

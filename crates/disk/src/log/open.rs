@@ -16,7 +16,7 @@ use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, segment_of};
+use crate::log::replica::{Beginning, Log, LogLocation, bytes_of, segment_of};
 use crate::log::segment_list::SegmentList;
 use crate::log::settings::LogSettings;
 use crate::log::start;
@@ -227,7 +227,7 @@ impl Opening<'_> {
     fn find_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
         let (claimed, stored) = (self.how.log_start, self.stored_start);
         // The metadata log begins at its oldest snapshot. If that is lost, the records before it are needed again.
-        if claimed == stored || self.settings.forbids_gaps {
+        if claimed == stored || self.settings.is_metadata_log {
             self.raise_recovery_point(Some(stored));
             return Ok(());
         }
@@ -395,7 +395,7 @@ impl Opening<'_> {
             self.how.log_start
         };
         // In the metadata log, a higher offset proves how far a lost snapshot reached.
-        if self.stored_start < on_purpose || (self.stored_start > on_purpose && !self.settings.forbids_gaps) {
+        if self.stored_start < on_purpose || (self.stored_start > on_purpose && !self.settings.is_metadata_log) {
             // A power failure has lost the file, or Kafka has moved the start.
             start::keep(self.folder, on_purpose)?;
         }
@@ -621,7 +621,7 @@ impl Opening<'_> {
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
             is_dense: self.how.is_own && !self.was_compacted(),
             lost_power: self.how.lost_power(),
-            ignores_epochs: !self.how.replicated && !self.settings.forbids_gaps,
+            ignores_epochs: !self.how.replicated && !self.settings.is_metadata_log,
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
         if flushed.may_end_earlier() {
@@ -709,10 +709,6 @@ fn index_fits(segment: &Segment) -> io::Result<bool> {
         Some(entry) => segment.is_batch_at(&*segment.file()?, &entry),
         None => Ok(true),
     }
-}
-
-fn bytes_of(segments: &[Arc<Segment>]) -> u64 {
-    segments.iter().map(|segment| segment.size()).sum()
 }
 
 /// Base offset of the first batch in the log; `None` if there is none.

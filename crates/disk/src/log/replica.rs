@@ -101,6 +101,10 @@ pub(crate) fn aborted_between(segments: &[Arc<Segment>], from: Offset, until: Of
     Ok(found)
 }
 
+pub(super) fn bytes_of(segments: &[Arc<Segment>]) -> u64 {
+    segments.iter().map(|segment| segment.size()).sum()
+}
+
 /// The log of one replica on this broker.
 pub struct Log {
     pub(crate) place: LogLocation,
@@ -368,7 +372,7 @@ impl Log {
 
     /// Total size of all batches in bytes.
     pub fn size(&self) -> u64 {
-        self.segments().iter().map(|segment| segment.size()).sum()
+        bytes_of(&self.segments())
     }
 
     /// Must be called before records are removed. Otherwise the next start, if the broker crashes halfway, would report

@@ -1,6 +1,6 @@
 //! Deletes old segments by age and size. Their files are removed some time after the records became invisible.
 
-use crate::log::replica::{Log, Writer, segment_of};
+use crate::log::replica::{Log, Writer, bytes_of, segment_of};
 use crate::log::settings::LogSettings;
 use crate::log::start;
 use crate::storage::limits;
@@ -153,7 +153,7 @@ impl Log {
         let found = rest
             .first()
             .and_then(|segment| segment.locate(high_watermark, segment.size()).ok()?);
-        whole.iter().map(|segment| segment.size()).sum::<u64>() + found.map_or(0, |(position, _)| position)
+        bytes_of(whole) + found.map_or(0, |(position, _)| position)
     }
 
     /// See `set_follower`.

@@ -83,7 +83,7 @@ impl Log {
 
     /// Call this before the log gets a gap. It creates the file, and the next flush writes the list into it.
     pub(super) fn allow_gaps(&self, writer: &mut Writer) -> io::Result<()> {
-        if self.has_list() || self.settings().forbids_gaps {
+        if self.has_list() || self.settings().is_metadata_log {
             return Ok(());
         }
         crash_point::before_opening()?;

@@ -18,8 +18,9 @@ pub struct LogSettings {
     pub index_bytes: u32,
     pub index_interval_bytes: u32,
     pub preallocate: bool,
-    /// Whether even a power failure must leave no gap between segments. That costs a flush for each new or removed one.
-    pub forbids_gaps: bool,
+    /// The metadata log begins at its oldest snapshot, and even a power failure must leave no gap in it. That costs a flush for each
+    /// new or removed segment.
+    pub is_metadata_log: bool,
     pub retention_ms: i64,
     pub retention_bytes: i64,
     pub file_delete_delay_ms: i64,
@@ -54,7 +55,7 @@ impl Default for LogSettings {
             index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             preallocate: false,
-            forbids_gaps: false,
+            is_metadata_log: false,
             retention_ms: 7 * DAY_MS,
             retention_bytes: -1,
             file_delete_delay_ms: 60_000,

@@ -212,7 +212,7 @@ impl Log {
             Err(SegmentError::Broken { position }) => position,
             Err(SegmentError::Io(error)) => return Err(error),
         };
-        if self.settings().forbids_gaps {
+        if self.settings().is_metadata_log {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "damage where the log is to be cut",
@@ -227,7 +227,7 @@ impl Log {
     fn remove_for_good(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
         for (index, segment) in segments.iter().enumerate().rev() {
             segment.remove()?;
-            if index > 0 && self.settings().forbids_gaps {
+            if index > 0 && self.settings().is_metadata_log {
                 replace::sync_folder(&self.path())?;
             }
         }

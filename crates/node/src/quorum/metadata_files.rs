@@ -65,7 +65,7 @@ impl StoreSettings {
         LogSettings {
             delete: false,
             // A controller takes a gap for damage, and does not start.
-            forbids_gaps: true,
+            is_metadata_log: true,
             segment_bytes: self.segment_bytes,
             segment_ms: self.segment_ms,
             // Enough for a full segment. Simulations have small ones, and would spend their time on 10 MiB of zeros.

@@ -21,7 +21,7 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         index_bytes: unsigned(topic.segment_index_bytes),
         index_interval_bytes: unsigned(topic.index_interval_bytes),
         preallocate: topic.preallocate,
-        forbids_gaps: false,
+        is_metadata_log: false,
         retention_ms: topic.retention_ms,
         retention_bytes: topic.retention_bytes,
         file_delete_delay_ms: topic.file_delete_delay_ms,

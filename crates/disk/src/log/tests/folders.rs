@@ -17,7 +17,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 /// A catalogue that contains only the topic `t`.
-struct OneTopic;
+struct OneTopic {
+    is_replicated: bool,
+}
+
+const ONLY_REPLICA: OneTopic = OneTopic { is_replicated: false };
 
 impl Catalogue for OneTopic {
     fn topic_id(&self, topic: &str, _: PartitionId, found: Option<Uuid>) -> Option<Uuid> {
@@ -29,7 +33,7 @@ impl Catalogue for OneTopic {
     }
 
     fn is_replicated(&self, _: &str, _: PartitionId) -> bool {
-        false
+        self.is_replicated
     }
 }
 
@@ -61,7 +65,7 @@ impl Broker {
             meta_properties::write(&folder.path().join(name), &meta, "today").unwrap();
         }
         let dirs = open(&folder);
-        dirs.load(&OneTopic, 2, NOW);
+        dirs.load(&ONLY_REPLICA, 2, NOW);
         Broker { folder, dirs }
     }
 
@@ -131,7 +135,7 @@ impl Broker {
         let Broker { folder, dirs } = self;
         drop(dirs);
         let dirs = open(&folder);
-        let report = dirs.load(&OneTopic, 2, NOW);
+        let report = dirs.load(&ONLY_REPLICA, 2, NOW);
         (Broker { folder, dirs }, report)
     }
 }
@@ -452,7 +456,7 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
         if is_offline {
             dirs.dirs()[1].set_offline();
         }
-        let report = dirs.load(&OneTopic, 2, NOW);
+        let report = dirs.load(&ONLY_REPLICA, 2, NOW);
         assert_eq!(dirs.get("t", 0).is_none(), is_offline);
         let listed = crate::log::losses::add(&folder.path().join("one"), []).unwrap();
         assert!(is_offline || listed.contains(&(TOPIC_ID, 0)), "{report:?}");
@@ -1410,4 +1414,25 @@ fn an_empty_log_does_not_replace_the_full_one_of_a_log_dir_that_is_put_back() {
     std::fs::rename(broker.path("away"), broker.path("two/t-0")).unwrap();
     let (broker, _) = broker.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 3);
+}
+
+#[test]
+fn a_folder_from_a_retired_log_dir_is_checked_but_not_cut() {
+    for is_damaged in [false, true] {
+        let (retired, broker) = (Broker::start(), Broker::start());
+        retired.create(0);
+        retired.fill(0, 20);
+        for stopped in [&retired, &broker] {
+            assert!(stopped.dirs.close_clean(20, 2, NOW).is_empty());
+        }
+        std::fs::rename(retired.path("one/t-0"), broker.path("two/t-0")).unwrap();
+        if is_damaged {
+            std::fs::write(broker.path("two/t-0/00000000000000000005.log"), []).unwrap();
+        }
+        drop(broker.dirs);
+        let dirs = open(&broker.folder);
+        dirs.load(&OneTopic { is_replicated: true }, 2, NOW);
+        let log = dirs.get("t", 0).unwrap();
+        assert_eq!((log.doubtful_from(), log.end_offset()), (is_damaged.then_some(5), 20));
+    }
 }
