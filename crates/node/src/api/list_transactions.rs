@@ -5,6 +5,7 @@
 
 use crate::services::Coordination;
 use crate::session::context::Context;
+use crate::session::memory::turn_to_collect;
 use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
@@ -52,6 +53,7 @@ pub async fn handle(
         producer_ids: request.producer_id_filters.into_iter().collect(),
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
+    let _collecting = turn_to_collect().await;
     let mut listed = Vec::new();
     let show = |part: Listed| listed.extend(part.transactions);
     if let Err(error) = coordinators.transactions.list(Arc::new(filter), show).await {

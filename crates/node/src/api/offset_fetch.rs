@@ -8,6 +8,7 @@
 
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
+use crate::session::memory::turn_to_collect;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -51,6 +52,12 @@ pub async fn handle(
             fetch(cx, metadata, coordinators, asked, stability).await,
         );
     }
+    // Consumers ask for one group, so they never wait here.
+    let _collecting = if request.groups.len() > 1 {
+        turn_to_collect().await
+    } else {
+        None
+    };
     let mut asked = Asked::default();
     let mut groups = Vec::with_capacity(request.groups.len());
     for mut group in request.groups {

@@ -110,6 +110,10 @@ impl Client<'_> {
         if let Ok(writable) = timeout(SOON, self.stream.socket().writable()).await {
             return writable;
         }
+        if answer.is_unaffordable() {
+            system::forget_unsent(self.stream.socket());
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         self.wait_for_slow_one(answer).await
     }
 

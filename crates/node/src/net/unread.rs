@@ -14,6 +14,10 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of these intervals: together they take two seconds.
 const MOST_PAUSES: usize = 40;
 
+/// If an account holds this many times its limit, responses over `LARGE` bytes do not wait for slow clients any more.
+const FAR_OVER: usize = 3;
+const LARGE: usize = 1 << 20;
+
 /// One kind of memory: how much of it is used by unread responses, and its limit.
 pub struct Account {
     held: AtomicUsize,
@@ -66,8 +70,31 @@ pub struct Held {
     bytes: usize,
 }
 
+impl Held {
+    /// Whether these bytes must be given up at once, because they are many and the others are already far over the limit.
+    pub fn is_unaffordable(&self) -> bool {
+        let others = self.account.held.load(Ordering::Relaxed).saturating_sub(self.bytes);
+        self.bytes > LARGE && others > FAR_OVER * *self.account.most
+    }
+}
+
 impl Drop for Held {
     fn drop(&mut self) {
         self.account.held.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_response_is_given_up_only_while_others_are_far_over_the_limit() {
+        static ACCOUNT: Account = Account::new(|| 10 << 20);
+        let huge = ACCOUNT.hold(100 << 20);
+        let (small, large) = (ACCOUNT.hold(1 << 10), ACCOUNT.hold(2 << 20));
+        assert_eq!([&huge, &small, &large].map(Held::is_unaffordable), [false, false, true]);
+        drop(huge);
+        assert!(!large.is_unaffordable());
     }
 }
