@@ -29,6 +29,8 @@ pub enum Left {
 pub struct Filter {
     /// The delete horizon for tombstones that do not have one yet; `None` if it is too early for that.
     pub horizon: Option<Timestamp>,
+    /// Whether a delete horizon that the batch already has stays.
+    pub keeps_horizon: bool,
     /// The batch contains a transaction marker, and no records of its transaction remain. The marker then also gets a
     /// delete horizon.
     pub idle_marker: bool,
@@ -61,12 +63,11 @@ impl Filter {
         let Some(first_timestamp) = summary.first_timestamp else {
             return Ok(Left::Nothing);
         };
-        let known = batch.header.delete_horizon();
-        // An existing horizon is never moved, or tombstones could stay forever.
+        let known = batch.header.delete_horizon().filter(|_| self.keeps_horizon);
         let new_horizon = self
             .horizon
             .filter(|_| known.is_none() && (summary.has_tombstone || self.idle_marker));
-        if summary.count == batch.header.count && new_horizon.is_none() {
+        if summary.count == batch.header.count && known.or(new_horizon) == batch.header.delete_horizon() {
             return Ok(Left::Everything);
         }
         let mut header = batch.header;
@@ -194,6 +195,7 @@ mod tests {
     use bytes::Bytes;
 
     const FILTER: Filter = Filter {
+        keeps_horizon: true,
         horizon: Some(9_000),
         idle_marker: false,
     };

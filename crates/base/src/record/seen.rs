@@ -32,6 +32,8 @@ impl Batch<'_> {
         self.stream(|source| {
             for _ in 0..header.count {
                 let mut seen = see(source, (header.base_offset, header.base_timestamp))?;
+                // As in Kafka, an uncompressed batch is stored with any offset deltas that the client has sent.
+                seen.offset = seen.offset.min(header.last_offset()).max(header.base_offset);
                 if header.is_log_append_time() {
                     seen.timestamp = header.max_timestamp;
                 }

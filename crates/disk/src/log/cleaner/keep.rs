@@ -3,6 +3,7 @@
 
 use crate::log::cleaner::offset_map::OffsetMap;
 use ottla_base::record::header::BatchHeader;
+use ottla_base::record::retain::Filter;
 use ottla_base::record::seen::Seen;
 use ottla_base::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
@@ -19,6 +20,8 @@ pub struct LastOf {
 pub struct Round<'a> {
     pub map: &'a OffsetMap,
     pub producers: &'a HashMap<ProducerId, LastOf>,
+    /// The first offset in the map. The records before it were mapped by earlier rounds.
+    pub first_dirty: Offset,
     /// The first offset that the round does not touch.
     pub upper_bound: Offset,
     pub now: Timestamp,
@@ -62,7 +65,24 @@ impl Round<'_> {
 
     /// Whether the batch's delete horizon has passed, so that its tombstones or its marker may go.
     fn is_over(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
+        !self.is_dirty(header) && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
+    }
+
+    /// Whether this replica has not compacted the batch yet. A delete horizon in it was then set by another replica or by a client.
+    /// It does not count, because readers may have got the deleted values here only a moment ago.
+    fn is_dirty(&self, header: &BatchHeader) -> bool {
+        header.last_offset() >= self.first_dirty
+    }
+
+    /// How to set the delete horizon of a batch. The time of a tombstone begins only in the round that maps it, and so removes the
+    /// old values.
+    pub fn filter(&self, header: &BatchHeader, fate: Fate, horizon: Timestamp) -> Filter {
+        let is_due = header.last_offset() <= self.map.latest() && (self.is_dirty(header) || fate.idle_marker);
+        Filter {
+            horizon: is_due.then_some(horizon),
+            keeps_horizon: !self.is_dirty(header),
+            idle_marker: fate.idle_marker,
+        }
     }
 
     /// Whether this batch must stay because it holds the producer's last sequence number or, if there is none, its last
@@ -130,6 +150,7 @@ mod tests {
         ] {
             let map = map(entries, latest);
             let round = Round {
+                first_dirty: 13,
                 map: &map,
                 producers: &HashMap::new(),
                 upper_bound: 500,
@@ -167,6 +188,7 @@ mod tests {
             header.set_control(control);
             let map = map(&[], 99);
             let round = Round {
+                first_dirty: 13,
                 map: &map,
                 producers: &producers,
                 upper_bound,
@@ -191,6 +213,7 @@ mod tests {
             header.set_delete_horizon(horizon);
             let map = map(&[], 99);
             let round = Round {
+                first_dirty: 13,
                 map: &map,
                 producers: &HashMap::new(),
                 upper_bound: 500,

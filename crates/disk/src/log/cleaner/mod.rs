@@ -33,7 +33,7 @@ use crate::storage::txn_index::AbortedTxn;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::retain;
-use ottla_base::record::retain::{Filter, Left};
+use ottla_base::record::retain::Left;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, ProducerId, Timestamp};
 use std::collections::HashMap;
@@ -185,6 +185,7 @@ impl Work<'_> {
         let round = Round {
             map: &map,
             producers: &producers,
+            first_dirty: dirt.first_dirty,
             upper_bound: dirt.first_uncleanable,
             now: self.now,
         };
@@ -279,10 +280,7 @@ impl Work<'_> {
         transactions: &mut Transactions,
         cleaned: &mut CleanedSegment,
     ) -> Result<(), CleanError> {
-        let filter = Filter {
-            horizon: Some(self.now.saturating_add(self.settings.delete_retention_ms)),
-            idle_marker: false,
-        };
+        let horizon = self.now.saturating_add(self.settings.delete_retention_ms);
         let all = self.log.segments();
         for segment in group {
             let next = all.iter().find(|next| next.base_offset > segment.base_offset);
@@ -290,7 +288,7 @@ impl Work<'_> {
             transactions.expect(self.log.aborted_transactions(segment.base_offset, until)?);
             self.each_batch(segment, 0, |work, batch| {
                 let before = cleaned.size();
-                write_batch(batch, round, &filter, transactions, cleaned)?;
+                write_batch(batch, round, horizon, transactions, cleaned)?;
                 work.pay(cleaned.size() - before)?;
                 Ok(true)
             })?;
@@ -423,7 +421,7 @@ fn map_batch(
 fn write_batch(
     batch: &Batch<'_>,
     round: &Round<'_>,
-    filter: &Filter,
+    horizon: Timestamp,
     transactions: &mut Transactions,
     cleaned: &mut CleanedSegment,
 ) -> Result<(), BatchError> {
@@ -439,11 +437,7 @@ fn write_batch(
     let left = if fate.records_go {
         Left::Nothing
     } else {
-        let filter = Filter {
-            idle_marker: fate.idle_marker,
-            // Beyond the map, a tombstone has not removed the old values yet, so its time must not begin to run.
-            horizon: filter.horizon.filter(|_| header.last_offset() <= round.map.latest()),
-        };
+        let filter = round.filter(header, fate, horizon);
         let left = filter.apply(batch, |record| round.record(header, record));
         left.map_err(|_| BatchError::Malformed)?
     };

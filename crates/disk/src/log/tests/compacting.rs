@@ -766,3 +766,54 @@ fn listed_segments_that_were_deleted_are_not_missing_even_without_the_leader_epo
     world.reopen(true, known);
     assert_eq!(world.log.doubtful_from(), None);
 }
+
+#[test]
+fn a_copied_tombstone_stays_for_its_full_time_after_this_replica_has_removed_the_value() {
+    let (leader, mut follower) = (compacted(), compacted());
+    for world in [&leader, &follower] {
+        world.put("key", Some("deleted"));
+    }
+    leader.put("key", None);
+    leader.roll_and_clean();
+    let stamped = leader.all_batches().pop().unwrap();
+    follower.log.append_as_follower(&stamped, 0, NOW).unwrap();
+    follower.log.advance_high_watermark(2);
+    for (wait, tombstones) in [(5_000, 1), (999, 1), (1, 0)] {
+        follower.now += wait;
+        follower.roll_and_clean();
+        assert_eq!(
+            follower.records(),
+            vec![(1, Some("key".into()), None); tombstones],
+            "{wait}"
+        );
+    }
+}
+
+#[test]
+fn a_cleaner_checkpoint_that_is_too_high_does_not_bring_a_deleted_key_back() {
+    let mut world = compacted();
+    world.put("key", Some("deleted"));
+    world.put("key", None);
+    world.log.set_cleaned_to(Some(2));
+    for _ in 0..2 {
+        world.put("other", Some("value"));
+        world.roll_and_clean();
+        world.now += 5_000;
+    }
+    assert!(world.records().contains(&(1, Some("key".into()), None)));
+}
+
+#[test]
+fn wrong_offset_deltas_do_not_make_a_round_end_beyond_the_log() {
+    let mut builder = BatchBuilder::new(BatchSpec::default());
+    (0..20).for_each(|key| builder.push(NOW, Some(&[key]), Some(b"v"), &[]));
+    let mut bytes = builder.finish(Compression::NONE).to_vec();
+    // Each record has 9 bytes, and the fourth is its offset delta.
+    bytes[64..].iter_mut().step_by(9).for_each(|delta| *delta = 100);
+    let checksum = crc32c::crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&checksum.to_be_bytes());
+    let world = compacted();
+    world.append(&bytes.into()).unwrap();
+    world.log.delete_records(19).unwrap();
+    assert_eq!(world.roll_and_clean().end, 20);
+}
