@@ -114,7 +114,8 @@ impl Transactions {
         // case. See `end`.
         if known.state != TransactionStatus::Ongoing || are_known.contains(&false) || version < OWN_EPOCHS {
             let mut more = Partitions::new();
-            for topic in request.topics {
+            // No marker would ever remove a topic without partitions.
+            for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
                 more.entry(topic.name).or_default().extend(topic.partitions);
             }
             let next = known.with_partitions(more, version, turn.now());

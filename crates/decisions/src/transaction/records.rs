@@ -93,6 +93,7 @@ fn read(value: TransactionLogValue) -> Result<Transaction, DecodeError> {
     for topic in value.transaction_partitions.into_iter().flatten() {
         partitions.entry(topic.topic).or_default().extend(topic.partition_ids);
     }
+    partitions.retain(|_, indexes| !indexes.is_empty());
     Ok(Transaction {
         producer: Producer {
             id: value.producer_id,

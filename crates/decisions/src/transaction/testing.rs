@@ -45,7 +45,8 @@ impl Driver {
     }
 
     pub fn add(&mut self, id: &str, producer: Producer, partitions: &[PartitionId], version: i16) -> ErrorCode {
-        self.partitions(id, producer, partitions, Some(version))[0]
+        let codes = self.partitions(id, producer, partitions, Some(version));
+        codes.first().copied().unwrap_or(ErrorCode::None)
     }
 
     pub fn verify(&mut self, id: &str, producer: Producer, partitions: &[PartitionId]) -> Vec<ErrorCode> {

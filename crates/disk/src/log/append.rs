@@ -172,6 +172,9 @@ impl Log {
             None => None,
         };
         self.guarded(self.write(writer, &batch, change, settings, now))?;
+        if header.is_control() && (how.transaction_version < 2 || header.producer_epoch == i16::MAX) {
+            writer.producers.verifications.withdraw(header.producer_id);
+        }
         Ok(Appended {
             first_offset: header.base_offset,
             last_offset: header.last_offset(),

@@ -55,6 +55,8 @@ pub struct Verification {
     /// Lowest sequence number of all batches that arrived with this epoch. That batch must be appended first.
     pub lowest_sequence: i32,
     pub own_epochs: bool,
+    /// Whether an earlier guard was withdrawn. See `withdraw`.
+    was_withdrawn: bool,
     since: Timestamp,
 }
 
@@ -75,6 +77,7 @@ impl Verifications {
             epoch: beginner.epoch,
             lowest_sequence: beginner.first_sequence,
             own_epochs: beginner.own_epochs,
+            was_withdrawn: false,
             since: now,
         };
         let known = self.by_producer.entry(beginner.id).or_insert(fresh);
@@ -112,6 +115,15 @@ impl Verifications {
         }
     }
 
+    /// Call this after a marker that may not have increased the epoch, and so may have ended the verified transaction itself. Older
+    /// coordinators do not tell, so the producer has to repeat its request.
+    pub fn withdraw(&mut self, producer: ProducerId) {
+        if let Some(known) = self.by_producer.get_mut(&producer) {
+            self.last += 1;
+            (known.guard, known.was_withdrawn) = (Guard(self.last), true);
+        }
+    }
+
     pub fn expire(&mut self, now: Timestamp, silent_ms: i64) {
         self.by_producer
             .retain(|_, known| now.saturating_sub(known.since) < silent_ms);
@@ -142,6 +154,10 @@ impl Producers {
         if !self.has_ongoing_transaction(id, epoch) {
             self.check_not_fenced(id, epoch)?;
             if !self.verifications.is_proven(id, judge.proof) {
+                if self.verifications.of(id).is_some_and(|known| known.was_withdrawn) {
+                    let message = "The transaction has to be verified again";
+                    return Err(Rejection::new(ErrorCode::NotEnoughReplicas, message));
+                }
                 let message = "Record was not part of an ongoing transaction";
                 return Err(Rejection::new(ErrorCode::InvalidTxnState, message));
             }

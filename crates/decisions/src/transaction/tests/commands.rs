@@ -483,3 +483,13 @@ fn a_fenced_producer_does_not_get_the_shared_epoch_of_its_successor() {
     driver.settle();
     assert_eq!(driver.end("x", fenced, ABORT, 2), Err(ErrorCode::ProducerFenced));
 }
+
+#[test]
+fn a_transaction_completes_if_a_topic_was_added_without_partitions() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[], 0);
+    driver.end("x", producer, COMMIT, 0).unwrap();
+    driver.settle();
+    assert_eq!(driver.state("x"), "CompleteCommit");
+}

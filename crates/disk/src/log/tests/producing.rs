@@ -259,6 +259,12 @@ fn a_transaction_can_only_begin_with_a_valid_verification() {
     let second = begin(2, 0, true).unwrap().unwrap();
     end(2, 2);
     assert_eq!(write(2, 0, second), Ok(6));
+
+    // A marker of an older version may have ended this very transaction, so the coordinator is asked again.
+    let third = begin(3, 0, true).unwrap().unwrap();
+    end(3, 0);
+    assert_eq!(write(3, 0, third), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(write(3, 0, begin(3, 0, true).unwrap().unwrap()), Ok(8));
 }
 
 #[test]
