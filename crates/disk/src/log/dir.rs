@@ -322,14 +322,18 @@ impl Dir {
 
     /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and
     /// recovery after a crash would apply those to the new one.
-    pub(crate) fn forget_namesake(&self, log: &TopicPartition) -> io::Result<()> {
+    pub(crate) fn forget_namesake(
+        &self,
+        log: &TopicPartition,
+        is_gone: impl Fn(&TopicPartition) -> bool,
+    ) -> io::Result<()> {
         let told: Vec<_> = {
             let checkpoints = self.checkpoints.lock();
             let tell = checkpoints.iter().filter(|(_, offsets)| offsets.contains_key(log));
             tell.map(|(name, offsets)| (*name, offsets.clone())).collect()
         };
         for (name, mut offsets) in told {
-            offsets.remove(log);
+            offsets.retain(|other, _| other != log && !is_gone(other));
             self.write_checkpoint(name, offsets)?;
         }
         Ok(())

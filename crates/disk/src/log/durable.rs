@@ -88,8 +88,10 @@ impl Log {
             let segments = self.segments();
             let mut flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
             // A file that could not be opened has lost nothing.
-            if flushed.as_ref().is_err_and(|error| !limits::is_out_of_files(error)) {
-                self.may_have_lost_records();
+            if let Err(error) = &flushed
+                && !limits::is_out_of_files(error)
+            {
+                self.may_have_lost_records(error);
             }
             if folder_changed {
                 flushed = flushed.and_then(|()| self.list_segments(&segments));

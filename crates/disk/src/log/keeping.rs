@@ -225,7 +225,11 @@ impl LogDirs {
     pub(super) fn forget_namesake(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
         // Another thread may be collecting offsets for a checkpoint, and would write the old ones afterwards.
         let _writing = self.keeping.lock();
-        dir.forget_namesake(log)
+        // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints again.
+        let is_gone = |(topic, index): &TopicPartition| {
+            *topic == log.0 && self.get(topic, *index).is_none() && !self.is_broken(topic, *index)
+        };
+        dir.forget_namesake(log, is_gone)
     }
 
     /// Writes one number per log to each log dir. A dir that cannot be written to goes offline.

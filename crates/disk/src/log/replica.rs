@@ -737,7 +737,7 @@ impl Log {
                 // Only the first error says something about the disk; later ones follow from it.
                 self.failure.get_or_init(|| {
                     if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-                        self.may_have_lost_records();
+                        self.may_have_lost_records(&error);
                     }
                     why.clone()
                 });
@@ -757,8 +757,10 @@ impl Log {
 
     /// Makes the next start check for losses: after a write error the disk may lack records that the page cache still
     /// holds.
-    pub(crate) fn may_have_lost_records(&self) {
-        if let Some(dir) = self.folder.path().parent() {
+    pub(crate) fn may_have_lost_records(&self, error: &io::Error) {
+        // A log that was deleted or moved meanwhile only misses its files.
+        let is_gone = error.kind() == io::ErrorKind::NotFound && self.closed.load(Ordering::Acquire);
+        if let Some(dir) = self.folder.path().parent().filter(|_| !is_gone) {
             last_stop::forget_running(dir);
         }
     }

@@ -1436,3 +1436,16 @@ fn a_folder_from_a_retired_log_dir_is_checked_but_not_cut() {
         assert_eq!((log.doubtful_from(), log.end_offset()), (is_damaged.then_some(5), 20));
     }
 }
+
+#[test]
+fn a_late_flush_of_a_deleted_log_is_no_disk_error() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    std::fs::write(broker.path("one/.ottla_running"), "").unwrap();
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.retire();
+    std::fs::remove_dir_all(log.path()).unwrap();
+    assert!(log.flush(3, NOW).is_err());
+    assert!(broker.path("one/.ottla_running").exists());
+}
