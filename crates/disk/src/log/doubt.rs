@@ -140,6 +140,20 @@ impl Log {
         })
     }
 
+    /// Turns the error of a missing file into damage if a transaction index was deleted from outside.
+    pub(super) fn as_damage_if_deleted(&self, error: io::Error) -> io::Error {
+        let is_deleted = || {
+            // Files are renamed and removed only under this lock.
+            let (_writer, segments) = (self.writer(), self.segments());
+            let mut indexes = segments.iter().map(|segment| &segment.txn_index.file);
+            self.usable().is_ok() && indexes.any(|index| index.count() > 0 && !index.path().exists())
+        };
+        if error.kind() == io::ErrorKind::NotFound && may_take_long(is_deleted) {
+            return io::Error::new(io::ErrorKind::InvalidData, "a transaction index was deleted");
+        }
+        error
+    }
+
     /// Call this when the records below `start` were deleted on purpose. They are no longer missing, and must not be copied again.
     pub(crate) fn forget_doubt_below(&self, start: Offset) -> io::Result<()> {
         if self.doubtful_from().is_some_and(|from| from < start) {

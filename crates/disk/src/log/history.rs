@@ -5,7 +5,7 @@ use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::replica::{Log, Writer, segment_of};
 use crate::storage::replace::{read_if_small, remove_if_there};
-use crate::storage::scan::SMALL_WINDOW;
+use crate::storage::scan::{LARGE_WINDOW, SMALL_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, producer_snapshot};
 use ottla_base::record::header::BatchHeader;
@@ -78,6 +78,10 @@ impl Log {
             broken: None,
         };
         let (producers, snapshot) = load.producers(&snapshots)?;
+        // The replay has read only headers, and a flipped bit in one could leave a transaction open for good.
+        if let Some((first, _)) = producers.ongoing().next() {
+            load.verify_from(first.max(snapshot))?;
+        }
         writer.producers = producers;
         writer.producers.on_high_watermark(self.high_watermark());
         writer.last_snapshot = snapshot;
@@ -105,6 +109,22 @@ impl Load<'_> {
         }
         self.broken = replay.broken;
         Ok((replay.producers, snapshot))
+    }
+
+    /// Sets `broken` if a batch from this offset on has a wrong checksum.
+    fn verify_from(&mut self, from: Offset) -> io::Result<()> {
+        for segment in self.segments.iter().skip(segment_of(self.segments, from)) {
+            let file = segment.file()?;
+            let start = segment.start_of_walk(&file, from)?;
+            let mut scan = Scan::new(&file, start, segment.size(), segment.base_offset, LARGE_WINDOW);
+            while let Scanned::Batch { position, header } = scan.advance()? {
+                if header.base_offset >= from && !scan.is_intact(position, &header)? {
+                    self.broken.get_or_insert(segment.base_offset);
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Uses the modification times of the segments, because the timestamps of records are set by clients.

@@ -365,6 +365,10 @@ impl Producers {
 /// drops records that it has sent but that were not acknowledged, and reuses their sequence numbers in the next
 /// transaction. Those new records would otherwise be acknowledged as duplicates and lost.
 fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<Remembered> {
+    // The next batch is new, even if a flipped bit has given an old one the same numbers.
+    if header.base_sequence == producer.last_sequence().wrapping_add(1) {
+        return None;
+    }
     let since = if header.is_transactional() {
         producer.txn_first_offset?
     } else {

@@ -233,14 +233,15 @@ impl Log {
         else {
             return Ok(Vec::new());
         };
-        let behind = match segment.index.after(range.position + u64::from(range.length))? {
+        let behind = match segment.index.after(range.position + u64::from(range.length)) {
             // A damaged entry could end the range too early.
-            Some(entry) if segment.is_batch_at(&*segment.file()?, &entry)? => Some(entry),
+            Ok(Some(entry)) if segment.is_batch_at(&*segment.file()?, &entry)? => Some(entry),
             _ => None,
         };
         let next = segments.get(index + 1).map(|next| next.base_offset);
         let until = behind.map(|entry| entry.last_offset).or(next);
         aborted_between(segments, from, until.unwrap_or_else(|| self.end_offset()))
+            .map_err(|error| self.as_damage_if_deleted(error))
     }
 
     /// Skips damage at `offset`, for readers that can do without the lost records. Everything below `offset` must be

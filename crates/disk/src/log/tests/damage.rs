@@ -661,3 +661,51 @@ fn an_only_replica_keeps_intact_batches_around_a_wrong_leader_epoch() {
         assert_eq!(world.log.latest_epoch(), Some(3), "{wrong}");
     }
 }
+
+#[test]
+fn a_truncation_notices_a_flipped_bit_that_leaves_a_transaction_open() {
+    let marker_at = transactional(7, 0, 0).len() as u64;
+    // The producer id of the record, and the control flag of its marker.
+    for (position, bit) in [(50, 4), (marker_at + 22, 32)] {
+        let world = World::new();
+        world.append(&transactional(7, 0, 0)).unwrap();
+        world
+            .log
+            .append(&marker(7, 0, true), &How::coordinator(0), NOW)
+            .unwrap();
+        world.fill(3);
+        flip(&world.path(&format!("{FIRST}.log")), position, bit);
+        world.log.truncate_to(4, NOW).unwrap();
+        assert_eq!(world.log.doubtful_from(), Some(0), "{position}");
+    }
+}
+
+#[test]
+fn a_deleted_transaction_index_is_damage_but_a_deleted_offset_index_is_not() {
+    for (kind, expected) in [("index", Ok(1)), ("txnindex", Err(true))] {
+        let world = World::with(|settings| settings.index_interval_bytes = 1);
+        world.append(&transactional(7, 0, 0)).unwrap();
+        world
+            .log
+            .append(&marker(7, 0, false), &How::coordinator(0), NOW)
+            .unwrap();
+        world.fill(3);
+        world.log.close_idle_files();
+        std::fs::remove_file(world.path(&format!("{FIRST}.{kind}"))).unwrap();
+        let slice = world.log.read(0, 1, true, 5).unwrap();
+        let found = world.log.aborted_in(&slice, 0).map(|aborted| aborted.len());
+        assert_eq!(found.map_err(|error| ReadError::from(error).is_damage()), expected);
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_an_old_sequence_number_does_not_make_a_new_batch_a_duplicate() {
+    let mut world = World::new();
+    for sequence in 0..4 {
+        world.append(&produced(5, 0, sequence)).unwrap();
+    }
+    let known = world.stop();
+    flip(&world.path(&format!("{FIRST}.log")), 56, 4);
+    world.reopen(true, known);
+    assert!(!world.append(&produced(5, 0, 4)).unwrap().duplicate);
+}
