@@ -91,6 +91,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.initialize.retry.interval.ms", "3000"),
     ("group.initial.rebalance.delay.ms", "0"),
+    // With the default of 30 s, few processes would live long enough to apply retention or to write all checkpoints.
+    ("log.initial.task.delay.ms", "2000"),
     ("log.retention.ms", "-1"),
     ("log.retention.check.interval.ms", "2000"),
     ("log.roll.ms", "5000"),

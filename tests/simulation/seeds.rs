@@ -37,7 +37,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 31] = [
+const RULES_OF_STORIES: [(&str, &str); 32] = [
+    ("PauseCompaction", "follower-has-outdated-policy"),
     ("DropAbandonedFetches", "share-consumers-leave"),
     ("AwaitMissing", "damaged-coordinator-may-write-alone"),
     ("AwaitMissing", "last-leader-lacks-end"),

@@ -6,6 +6,7 @@ mod coordinators;
 mod full_stop;
 mod holes;
 mod outage;
+mod outdated_configs;
 mod partitions;
 
 pub use full_stop::FULL_STOP;
@@ -75,6 +76,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
     [
         partitions::ALL,
         holes::ALL,
+        outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,
         &[OUTAGE, FULL_STOP],

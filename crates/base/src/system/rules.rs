@@ -33,6 +33,8 @@ pub enum Rule {
     KeepSpares,
     /// A ShareFetch acquires no records after its client has left.
     DropAbandonedFetches,
+    /// A broker starts no compaction while it reaches no controller.
+    PauseCompaction,
     /// A restarted broker leads no partition before the metadata includes its new registration.
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.

@@ -14,9 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Log {
-    /// A follower lets records expire only if its leader has deleted them, or if the latest record confirms their age. With a wrong
-    /// clock it would otherwise delete them all and stay in the ISR,
-    /// and after its election the other replicas would do the same.
+    /// A follower deletes only what its leader has deleted. With a wrong clock or outdated configs it would otherwise delete too
+    /// much and stay in the ISR, and after its election the other replicas would do the same.
     pub fn set_follower(&self, is_follower: bool) {
         self.is_follower.store(is_follower, Ordering::Relaxed);
     }
@@ -115,6 +114,7 @@ impl Log {
     /// without it, or if it is older than `retention.ms`.
     fn expendable(&self, segments: &[Arc<Segment>], settings: &LogSettings, now: Timestamp) -> io::Result<usize> {
         let (start, high_watermark) = (self.log_start(), self.high_watermark());
+        let is_follower = self.is_follower.load(Ordering::Relaxed);
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if settings.delete && settings.retention_bytes >= 0 {
             self.committed_bytes(segments, high_watermark) as i64 - settings.retention_bytes
@@ -125,17 +125,13 @@ impl Log {
         for (index, segment) in segments.iter().enumerate() {
             let next = segments.get(index + 1).map(|next| next.base_offset);
             let end = next.unwrap_or_else(|| self.end_offset());
-            if end > high_watermark || (next.is_none() && segment.size() == 0) {
+            if end > high_watermark || (is_follower && end > start) || (next.is_none() && segment.size() == 0) {
                 break;
             }
             let below_start = next.is_some_and(|next| next <= start);
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
-            let has_expired = || -> io::Result<bool> {
-                Ok(is_too_old(segment, settings, now)?
-                    && (end <= start || self.is_age_confirmed(segment, segments, settings)?))
-            };
-            if !(below_start || too_much || (settings.delete && has_expired()?)) {
+            if !(below_start || too_much || (settings.delete && is_too_old(segment, settings, now)?)) {
                 break;
             }
             surplus -= size;
@@ -154,16 +150,6 @@ impl Log {
             .first()
             .and_then(|segment| segment.locate(high_watermark, segment.size()).ok()?);
         bytes_of(whole) + found.map_or(0, |(position, _)| position)
-    }
-
-    /// See `set_follower`.
-    fn is_age_confirmed(&self, segment: &Segment, all: &[Arc<Segment>], settings: &LogSettings) -> io::Result<bool> {
-        match all.iter().rfind(|latest| latest.size() > 0) {
-            Some(latest) if self.is_follower.load(Ordering::Relaxed) => {
-                is_too_old(segment, settings, latest_time(latest)?)
-            }
-            _ => Ok(true),
-        }
     }
 
     /// Schedules renamed files for removal after `file.delete.delay.ms`, which gives running reads time to finish.
@@ -196,7 +182,13 @@ impl Log {
 }
 
 fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
-    Ok(settings.retention_ms >= 0 && now.saturating_sub(latest_time(segment)?) > settings.retention_ms)
+    let seems_so = || latest_time(segment).map(|latest| now.saturating_sub(latest) > settings.retention_ms);
+    if settings.retention_ms < 0 || !seems_so()? {
+        return Ok(false);
+    }
+    // A segment that cannot be read must expire, too.
+    let _ = segment.confirm_largest();
+    seems_so()
 }
 
 /// The time from which a segment's age counts. Without any timestamp, that is the modification time of its file.

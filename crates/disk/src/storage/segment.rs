@@ -62,6 +62,8 @@ struct WriterState {
     largest: Option<TimeEntry>,
     /// Whether the search for `largest` has met damage.
     has_met_damage: bool,
+    /// See `confirm_largest`.
+    is_largest_confirmed: bool,
     /// Timestamp of the last entry in the time index.
     last_indexed: Timestamp,
     /// The largest timestamp of the first batch; `segment.ms` counts from it.
@@ -122,6 +124,7 @@ impl Segment {
                     offset: base_offset,
                 }),
                 has_met_damage: false,
+                is_largest_confirmed: false,
                 last_indexed: NO_TIMESTAMP,
                 first_timestamp: None,
                 dirty: false,
@@ -448,7 +451,7 @@ impl Segment {
                 return Ok(largest);
             }
         };
-        let found = self.walk_for_largest(last)?;
+        let found = self.walk_for_largest(Offset::MAX, last)?;
         Ok(self.learn(found))
     }
 
@@ -460,6 +463,22 @@ impl Segment {
             return Ok(largest.max(self.modified()?));
         }
         Ok(largest)
+    }
+
+    /// Looks once at all batches after the last entry of the time index, because that may have lost its end. This can
+    /// take long if timestamps are out of order.
+    pub fn confirm_largest(&self) -> io::Result<()> {
+        if self.state().is_largest_confirmed {
+            return Ok(());
+        }
+        let known = self.largest()?;
+        let from = self.time_index.last()?.map_or(self.base_offset, |last| last.offset);
+        let (found, _) = self.walk_for_largest(from, known)?;
+        let mut state = self.state();
+        state.is_largest_confirmed = true;
+        // Either the index or that batch is damaged.
+        state.has_met_damage |= found != known && state.largest == Some(known);
+        Ok(())
     }
 
     fn note_walk(&self, walked: Result<(), SegmentError>) -> io::Result<()> {
@@ -476,12 +495,12 @@ impl Segment {
         *state.largest.get_or_insert(largest)
     }
 
-    /// Searches from the last entry of the time index to the end of the segment. Also returns the last indexed
+    /// Searches from the index entry before `from` to the end of the segment. Also returns the last indexed
     /// timestamp.
-    fn walk_for_largest(&self, mut largest: TimeEntry) -> io::Result<(TimeEntry, Timestamp)> {
+    fn walk_for_largest(&self, from: Offset, mut largest: TimeEntry) -> io::Result<(TimeEntry, Timestamp)> {
         let last_indexed = self.time_index.last()?.map_or(NO_TIMESTAMP, |entry| entry.timestamp);
         let file = self.file()?;
-        let start = self.start_of_walk(&file, Offset::MAX)?;
+        let start = self.start_of_walk(&file, from)?;
         let walked = self.walk(start, self.size(), SMALL_WINDOW, |_, header| {
             if header.max_timestamp > largest.timestamp {
                 largest = TimeEntry {
@@ -627,10 +646,13 @@ impl Segment {
         self.txn_index
             .truncate(if position == 0 { self.base_offset } else { offset })?;
         let last = self.time_index.last()?;
-        let (largest, last_indexed) = self.walk_for_largest(last.unwrap_or(TimeEntry {
-            timestamp: NO_TIMESTAMP,
-            offset: self.base_offset,
-        }))?;
+        let (largest, last_indexed) = self.walk_for_largest(
+            Offset::MAX,
+            last.unwrap_or(TimeEntry {
+                timestamp: NO_TIMESTAMP,
+                offset: self.base_offset,
+            }),
+        )?;
         let mut state = self.state();
         state.largest = Some(largest);
         state.last_indexed = last_indexed;
@@ -737,7 +759,7 @@ mod tests {
             timestamp: NO_TIMESTAMP,
             offset: 0,
         };
-        let found = segment.walk_for_largest(nothing).unwrap();
+        let found = segment.walk_for_largest(Offset::MAX, nothing).unwrap();
         append(&segment, 1, 2_000);
         assert_eq!((found.0.timestamp, segment.learn(found).timestamp), (1_000, 2_000));
         assert_eq!(segment.largest().unwrap().timestamp, 2_000);

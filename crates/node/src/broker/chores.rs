@@ -49,6 +49,7 @@ pub fn start(
     chores.spawn(critical_task::watch("the flushing of full segments", flushing));
     let cleaning = cleaning::run(
         hosting.clone(),
+        services.controller.quorum.clone(),
         config,
         services.process.clock.clone(),
         failed,

@@ -6,11 +6,13 @@
 
 use crate::chores::housekeeping::tell_failed;
 use crate::chores::throttle::Throttle;
+use crate::quorum::replica::QuorumHandle;
 use crate::replication::hosting::Hosting;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, Tasks, spawn_blocking};
 use ottla_disk::log::{Brake, CleanError, CleanerLimits, Dirty, FailedDir};
 use std::sync::Arc;
@@ -43,6 +45,7 @@ struct Cleaners<C> {
 /// Runs until `stop` changes. Log dirs that fail are sent to `failed`.
 pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
     hosting: Arc<Hosting>,
+    quorum: QuorumHandle,
     config: C,
     clock: SharedClock,
     failed: mpsc::Sender<FailedDir>,
@@ -61,7 +64,8 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
         let config = (cleaners.config)();
         let most = usize::try_from(config.log_cleaner_threads()).unwrap_or(0);
         let most = if config.log_cleaner_enable() { most } else { 0 };
-        while busy.len() < most {
+        // A broker that is cut off from the controllers goes on fetching, but would not learn that compaction was turned off.
+        while busy.len() < most && (quorum.status().has_live_leader || !holds(Rule::PauseCompaction)) {
             let Some(dirty) = cleaners.clone().next().await else {
                 break;
             };

@@ -170,15 +170,14 @@ fn a_stored_log_start_offset_that_the_leader_epochs_contradict_deletes_nothing()
 }
 
 #[test]
-fn a_follower_lets_records_expire_only_if_a_later_record_or_its_leader_confirms_their_age() {
+fn a_follower_deletes_only_what_its_leader_has_deleted() {
     let mut world = World::small_segments();
     world.fill(20);
-    world.set(|settings| settings.retention_ms = 5_000);
+    world.set(|settings| (settings.retention_ms, settings.retention_bytes) = (5_000, 1));
     world.now += 10_000;
     world.log.set_follower(true);
-    assert_eq!(world.log.apply_retention(world.now).unwrap(), 0);
     world.fill(1);
-    assert!(world.log.apply_retention(world.now).unwrap() > 0);
+    assert_eq!(world.log.apply_retention(world.now).unwrap(), 0);
     world.now += 10_000;
     world.log.advance_log_start(21).unwrap();
     world.log.apply_retention(world.now).unwrap();
@@ -196,4 +195,20 @@ fn uncommitted_records_do_not_count_towards_the_size_limit() {
     assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
     world.log.advance_high_watermark(18);
     assert_eq!(world.log.apply_retention(NOW).unwrap(), 1);
+}
+
+#[test]
+fn a_shortened_time_index_does_not_let_fresh_records_expire() {
+    let mut world = World::with(|settings| (settings.index_interval_bytes, settings.retention_ms) = (1, 5_000));
+    for age in [9_000, 8_000, 0, 9_000, 7_000] {
+        world.append(&batch(&[NOW - age], 100)).unwrap();
+    }
+    world.log.roll(NOW).unwrap();
+    let known = world.stop();
+    let path = world.path("00000000000000000000.timeindex");
+    std::fs::write(&path, &std::fs::read(&path).unwrap()[..12]).unwrap();
+    world.reopen(true, known);
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+    let modified = world.log.segments()[0].modified().unwrap();
+    assert_eq!(world.log.apply_retention(modified + 5_001).unwrap(), 1);
 }

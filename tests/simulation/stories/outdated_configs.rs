@@ -1,0 +1,52 @@
+//! Stories about a follower that reaches its leader but no controller, and so misses a change of its topic's configs.
+
+use crate::cluster::CONTROLLER;
+use crate::configs::{TOPIC, set_config};
+use crate::readers::read_all;
+use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
+use crate::topics::{LATEST, NUMBERS};
+use ottla_base::system::simulated::net;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+pub const ALL: &[Story] = &[
+    story("follower-has-outdated-retention", CLUSTER, |stage| {
+        Box::pin(follower_has_outdated_retention(stage))
+    }),
+    story("follower-has-outdated-policy", CLUSTER, |stage| {
+        Box::pin(follower_has_outdated_policy(stage))
+    }),
+];
+
+/// The retention is lowered to purge a topic. Broker 3 goes on fetching, but does not learn that it was raised again.
+async fn follower_has_outdated_retention(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(1).await;
+    set_config(TOPIC, NUMBERS.name, "retention.bytes", "1").await;
+    sleep(Duration::from_secs(1)).await;
+    net::cut(3, CONTROLLER);
+    set_config(TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
+    sleep(Duration::from_secs(1)).await;
+    stage.write_sized(partition, 5, NUMBERS.largest, PATIENCE).await;
+    sleep(Duration::from_secs(10)).await;
+    net::mend_all();
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// Broker 3 does not learn that compaction was turned off.
+async fn follower_has_outdated_policy(stage: &Stage) {
+    let partition = LATEST.partition(0);
+    stage.let_lead(1).await;
+    net::cut(3, CONTROLLER);
+    set_config(TOPIC, LATEST.name, "cleanup.policy", "delete").await;
+    sleep(Duration::from_secs(3)).await;
+    stage.write_sized(partition, 60, 1_000, PATIENCE).await;
+    sleep(Duration::from_secs(10)).await;
+    net::mend_all();
+    stage.let_lead(3).await;
+    let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+    if !read.is_ok_and(|all| all.len() == 60) {
+        stage.history.wrong("records were compacted after that was turned off");
+    }
+}
