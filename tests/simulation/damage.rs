@@ -336,7 +336,7 @@ pub fn flip_second_offset(file: &Path) -> io::Result<()> {
     fs::write(file, bytes)
 }
 
-fn flip_in_last_batch(file: &Path, position: usize) -> io::Result<()> {
+pub fn flip_in_last_batch(file: &Path, position: usize) -> io::Result<()> {
     let mut bytes = fs::read(file)?;
     if let Some(size) = batches(&bytes).last().map(|batch| batch.size()) {
         let last = bytes.len() - size;
@@ -451,4 +451,14 @@ async fn copy_slowly(folder: &Path) -> io::Result<()> {
         sleep(Duration::from_millis(chance::below(50))).await;
     }
     Ok(())
+}
+
+/// Sets the leader epoch of a segment's last batch to 0.
+pub fn clear_last_epoch(file: &Path) -> io::Result<()> {
+    let bytes = fs::read(file)?;
+    let position = bytes.len() - batches(&bytes).last().map_or(0, |batch| batch.size());
+    fs::File::options()
+        .write(true)
+        .open(file)?
+        .write_all_at(&[0; 4], position as u64 + 12)
 }

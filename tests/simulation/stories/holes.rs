@@ -4,7 +4,9 @@ use crate::admins::Admin;
 use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{BROKER, TOPIC, set_config};
-use crate::damage::{Damage, flip_bit, flip_second_offset, halve, nth_segment, take_copy};
+use crate::damage::{
+    Damage, clear_last_epoch, flip_bit, flip_in_last_batch, flip_second_offset, halve, nth_segment, take_copy,
+};
 use crate::queues::{self, Queue};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::replicas::end_of;
@@ -70,6 +72,18 @@ pub const ALL: &[Story] = &[
     }),
     story("leader-gets-short-file", CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, halve))
+    }),
+    story("uncommitted-end-is-damaged", CLUSTER, |stage| {
+        Box::pin(uncommitted_end_is_damaged(stage, |file| flip_in_last_batch(file, 100)))
+    }),
+    story("uncommitted-end-has-wrong-offset", CLUSTER, |stage| {
+        Box::pin(uncommitted_end_is_damaged(stage, |file| flip_in_last_batch(file, 5)))
+    }),
+    story("uncommitted-end-has-old-epoch", CLUSTER, |stage| {
+        Box::pin(uncommitted_end_is_damaged(stage, clear_last_epoch))
+    }),
+    story("leader-has-wrong-epoch-file", CLUSTER, |stage| {
+        Box::pin(leader_has_wrong_epoch_file(stage))
     }),
     story("leader-loses-disk-during-copy", CLUSTER, |stage| {
         Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk))
@@ -218,6 +232,43 @@ async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<(
         return stage.history.wrong("a consumer never gets past the damage");
     }
     stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// The leader's latest batch is damaged before any follower has fetched it. No consumer reads the partition.
+async fn uncommitted_end_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    stage.let_lead(2).await;
+    stage.let_lead(3).await;
+    stage.write(partition, 3).await;
+    [1, 2].into_iter().for_each(|follower| net::cut(3, follower));
+    // The fetches that wait at the leader must end first.
+    sleep(Duration::from_millis(600)).await;
+    stage.write_sized(partition, 1, 1_000, Duration::from_millis(200)).await;
+    damage(stage, (3, partition), 0, how);
+    net::mend_all();
+    stage.write(partition, 3).await;
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// The `leader-epoch-checkpoint` of the last leader says that its latest epoch began at offset 0.
+async fn leader_has_wrong_epoch_file(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(2).await;
+    stage.write_sized(partition, 4, NUMBERS.largest, PATIENCE).await;
+    stage.let_lead(3).await;
+    stop_under_load(stage, partition).await;
+    damage(stage, (3, partition), 0, |segment| {
+        let path = segment.with_file_name("leader-epoch-checkpoint");
+        let text = fs::read_to_string(&path)?;
+        let latest = text.split_whitespace().nth_back(1).unwrap_or_default();
+        fs::write(path, format!("0\n1\n{latest} 0\n"))
+    });
+    [1, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "2").await;
+    stage.write(partition, 3).await;
     stage.judge(partition).await;
 }
 

@@ -10,7 +10,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NodeId, Offset};
+use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError};
 use ottla_schema::file_range::FileRange;
 use std::io;
@@ -106,13 +106,36 @@ impl Partition {
         leader.is_some_and(|leader| leader.lock().are_all_stuck_by(offset, for_ms))
     }
 
-    /// Whether this fetch repeats a recent one, and the committed records in `range` are damaged.
+    /// Call this if the list of leader epochs says that a log diverges which ends with `epoch` at `end`. If this log has such a batch
+    /// nevertheless, either the list or that header is damaged. The list is overruled only if it contradicts a neighbour, too.
+    pub(super) fn confirms_divergence(&self, log: &Log, epoch: LeaderEpoch, end: Offset) -> Result<bool, ErrorCode> {
+        let last = log.header_at(end.saturating_sub(1));
+        let Some(last) = last.filter(|last| last.leader_epoch == epoch && last.next_offset() == end) else {
+            return Ok(true);
+        };
+        let is_unlisted = |other: BatchHeader| {
+            let listed = log.epoch_at(other.base_offset);
+            other.base_offset != last.base_offset && listed.is_some_and(|listed| listed != other.leader_epoch)
+        };
+        let neighbours = [last.base_offset - 1, end].map(|offset| log.header_at(offset));
+        if neighbours.into_iter().flatten().any(is_unlisted) {
+            return Ok(false);
+        }
+        Err(self.read_failed(ReadError::Corrupt, last.last_offset()))
+    }
+
+    /// Whether a consumer's fetch repeats a recent one, and the committed records in `range` are damaged.
     pub(crate) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
         is_repeated
             && self.has_followers_in_sync()
             && self.brokers.may_check(range.length)
-            && may_take_long(|| is_unreadable(range) || is_damaged(log, offset, range.length))
+            && self.finds_damage(log, offset, range)
+    }
+
+    /// Whether the records in `range` are damaged, and another replica can take over. This reads them.
+    pub(super) fn finds_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
+        self.has_followers_in_sync() && may_take_long(|| is_unreadable(range) || is_damaged(log, offset, range.length))
     }
 
     /// Fails if a batch with these offsets is damaged, and another replica can take over.
@@ -195,21 +218,27 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-/// Whether a batch in these bytes has a wrong checksum, or a leader epoch that is yet to come or was over. No checksum covers that field.
+/// Whether a batch in these bytes has a wrong checksum, or an impossible base offset or leader epoch. No checksum covers these fields.
 /// Java's consumer fails in the middle of a response, so the damaged batch need not be the first one.
 fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
     let slice = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()).ok();
+    let mut expected = slice.as_ref().map_or(offset, |slice| slice.first_offset);
+    let mut has_wrong_offset = |header: &BatchHeader| {
+        header.base_offset < std::mem::replace(&mut expected, header.next_offset()) || expected > log.end_offset()
+    };
     let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
     let has_wrong_epoch = |header: &BatchHeader| {
         let epoch = header.leader_epoch;
         log.latest_epoch().is_some_and(|latest| epoch > latest)
             || log
                 .epoch_at(header.base_offset)
-                .is_some_and(|known| (0..known).contains(&epoch))
+                .is_some_and(|known| epoch < known && epoch != -1)
     };
     // The read returns at least one complete batch. Among the latest batches it does not look at the header.
     let has_no_header = !bytes.is_empty() && batches(&bytes).next().is_none();
-    has_no_header || batches(&bytes).any(|batch| !batch.is_intact() || has_wrong_epoch(&batch.header))
+    has_no_header
+        || batches(&bytes)
+            .any(|batch| !batch.is_intact() || has_wrong_epoch(&batch.header) || has_wrong_offset(&batch.header))
 }
 
 #[cfg(test)]
@@ -284,6 +313,28 @@ mod tests {
         for epoch in [2, 3, 7] {
             file.write_all_at(&[epoch], 15).unwrap();
             assert_eq!(is_damaged(&log, 0, 1_000), epoch != 3, "{epoch}");
+        }
+    }
+
+    #[test]
+    fn one_header_does_not_overrule_the_list_of_epochs_but_two_do() {
+        let (_folder, partition) = partition();
+        let log = partition.log();
+        for base_offset in 0..2 {
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset,
+                leader_epoch: 3,
+                ..BatchSpec::default()
+            });
+            batch.push(0, None, Some(b"value"), &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 3, 0).unwrap();
+        }
+        assert_eq!(partition.confirms_divergence(&log, 2, 1), Ok(true));
+        let path = log.path().join("00000000000000000000.log");
+        let file = std::fs::File::options().write(true).open(path).unwrap();
+        for (position, expected) in [(0, Err(ErrorCode::CorruptMessage)), (log.size() / 2, Ok(false))] {
+            file.write_all_at(&[2], position + 15).unwrap();
+            assert_eq!(partition.confirms_divergence(&log, 2, 1), expected);
         }
     }
 

@@ -31,8 +31,8 @@ pub(super) struct FollowerMemory {
     pub copies_begun: AtomicU32,
     /// The broker that has led last.
     leader: AtomicI32,
-    /// How often it has refused a gap since it was last in sync.
-    pub gaps_refused: AtomicU32,
+    /// How often it has refused a gap or an old leader epoch since it was last in sync.
+    pub refusals: AtomicU32,
     /// The leader epoch in which it has last compared the start of its empty log with the leader's.
     start_checked_in: AtomicI32,
     /// The leader epoch in which it has last checked that the fetched records continue its log without a gap.
@@ -50,13 +50,17 @@ impl FollowerMemory {
         FollowerMemory {
             copies_begun: AtomicU32::new(0),
             leader: AtomicI32::new(-1),
-            gaps_refused: AtomicU32::new(0),
+            refusals: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
             end_checked_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
             owes_flush: AtomicBool::new(false),
             ahead_in: AtomicI32::new(-1),
         }
+    }
+
+    fn may_refuse(&self) -> bool {
+        self.refusals.fetch_add(1, Ordering::Relaxed) < MOST_REFUSALS
     }
 
     /// Each broker compacts on its own. So a new leader may have removed tombstones and markers for records that the
@@ -132,6 +136,7 @@ impl Partition {
             if self.drop_outdated(held, fetched, now)? {
                 return Ok(());
             }
+            self.check_epochs(held, &fetched.records)?;
             if fetched.may_have_holes()
                 && let Some(next) = fetched.gap_after(log.end_offset())
                 && append_spare(log, Undelivered::Below(next), epoch, now)?
@@ -158,6 +163,26 @@ impl Partition {
             self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
         }
         Ok(standing)
+    }
+
+    /// No checksum covers the leader epoch of a batch, and one that goes back would wipe the list of epochs. The repeated fetch makes
+    /// the leader step aside. If it cannot, a replica that is not electable accepts the batch in the end.
+    fn check_epochs(&self, held: &Held, records: &[u8]) -> Result<(), Rejection> {
+        let go_back = |own: Option<LeaderEpoch>| {
+            let fetched = batches(records).map(|batch| batch.header.leader_epoch);
+            !own.into_iter().chain(fetched).is_sorted()
+        };
+        let (log, last) = (&held.log, held.log.end_offset() - 1);
+        if !records.is_empty()
+            && go_back(log.epoch_at(last))
+            // This replica's own list may be damaged instead.
+            && go_back(log.header_at(last).map(|header| header.leader_epoch))
+            && (held.may_be_elected || self.as_follower.may_refuse())
+        {
+            let message = "the leader epochs of the fetched batches go back";
+            return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+        }
+        Ok(())
     }
 
     /// The next fetch may end a reassignment, and the old replicas are then deleted. Without this flush, a power failure could take
@@ -264,8 +289,7 @@ impl Partition {
             Missed::Outcome => copies < MOST_COPIES,
         };
         let is_unexpected = held.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));
-        let may_refuse = || self.as_follower.gaps_refused.fetch_add(1, Ordering::Relaxed) < MOST_REFUSALS;
-        if is_unexpected && (held.is_in_isr || may_refuse()) {
+        if is_unexpected && (held.is_in_isr || self.as_follower.may_refuse()) {
             // Compaction removes only records that all electable replicas have. So this broker's metadata is outdated, for
             // example because its process was suspended. That includes the configs by which it would judge the gap.
             let message = "it is too far behind, and copies the log again once it cannot be elected";
@@ -283,6 +307,7 @@ impl Partition {
             let own = log.epoch_end_offset(theirs.epoch);
             // The end of the log is the upper limit, because a truncation cannot add records.
             let at = parting(own, theirs).min(log.end_offset());
+            check_cut(held, at)?;
             if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
                 return self.begin_anew(log, epoch, at, now);
             }
@@ -315,7 +340,10 @@ impl Partition {
 
     /// Truncates the log to `offset`.
     pub fn cut(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |held| held.log.truncate_to(offset, now))
+        self.change(epoch, now, |held| {
+            check_cut(held, offset)?;
+            held.log.truncate_to(offset, now)
+        })
     }
 
     /// Removes all records, because the leader's log begins after the end of this one.
@@ -434,6 +462,16 @@ pub(super) fn as_negative(number: i64) -> Offset {
 /// The reverse of `as_negative`; `None` for a real log start offset.
 pub(super) fn from_negative(log_start: Offset) -> Option<i64> {
     (log_start < 0).then(|| -1 - log_start)
+}
+
+/// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks for such a cut is
+/// damaged. If it does not step aside, it will remove this replica from the ISR.
+fn check_cut(held: &Held, at: Offset) -> Result<(), Rejection> {
+    if held.is_in_isr && at < held.log.high_watermark() {
+        let message = format!("the leader wants committed records cut from offset {at} on");
+        return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+    }
+    Ok(())
 }
 
 /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica

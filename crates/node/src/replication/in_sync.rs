@@ -146,17 +146,21 @@ impl Partition {
     }
 
     /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the
-    /// read. Both count only in the leader epoch `epoch`, because the follower may have truncated its log since.
+    /// read. Both count only in the leader epoch `epoch`, because the follower may have truncated its log since. Returns whether
+    /// it `gets_records` that it has got before.
     pub(super) fn follower_fetched(
         &self,
         epoch: LeaderEpoch,
         fetch: &FollowerFetch,
         end: Offset,
-    ) -> Result<(), ErrorCode> {
+        gets_records: bool,
+    ) -> Result<bool, ErrorCode> {
+        let mut is_repeated = false;
         self.learn(|held, leader| {
             if held.role.leader_epoch != epoch {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
+            is_repeated = gets_records && leader.serves_again(fetch.id, fetch.offset);
             let is_first = leader.is_first_of(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = held.log.high_watermark();
@@ -169,7 +173,8 @@ impl Partition {
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(News { isr_wanted, cut })
-        })
+        })?;
+        Ok(is_repeated)
     }
 
     /// Waits until no replica on a live broker has records below `before`. Returns the lowest log start offset.

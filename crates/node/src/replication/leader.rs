@@ -75,6 +75,8 @@ struct Follower {
     /// Noted only while no follower is in sync.
     progress: Option<Progress>,
     last_fetch: Option<LastFetch>,
+    /// The offset of its latest fetch that found records at once.
+    served_from: Option<Offset>,
 }
 
 /// How far a follower has come, and how long it has tried in vain to get further.
@@ -193,6 +195,7 @@ impl Leader {
                 is_being_added: false,
                 progress: None,
                 last_fetch: None,
+                served_from: None,
             });
         }
         for follower in &mut self.followers {
@@ -283,6 +286,12 @@ impl Leader {
             untried.for_each(|known| known.latest = None);
         }
         !self.is_in_sync(id)
+    }
+
+    /// Notes that a follower gets records from this offset on. Returns whether it has got them before.
+    pub(crate) fn serves_again(&mut self, id: NodeId, offset: Offset) -> bool {
+        let follower = self.followers.iter_mut().find(|follower| follower.id == id);
+        follower.is_some_and(|follower| follower.served_from.replace(offset) == Some(offset))
     }
 
     pub(crate) fn follower_ids(&self) -> impl ExactSizeIterator<Item = NodeId> {

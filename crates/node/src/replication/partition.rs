@@ -247,7 +247,7 @@ impl Partition {
         if held.is_in_isr != was_in_isr {
             // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
-            self.as_follower.gaps_refused.store(0, Ordering::Relaxed);
+            self.as_follower.refusals.store(0, Ordering::Relaxed);
         }
         // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
         // replica that is alone in the ISR after a restart.
@@ -478,8 +478,10 @@ impl Partition {
                 let question = self.compare_with(wanted.current_leader_epoch, wanted.last_fetched_epoch, fetch);
                 return question.ok_or(ErrorCode::NotLeaderOrFollower);
             }
-            // During a comparison, an offset that is missing here must not make a consumer reset its position.
-            if !reading.any_replica || self.held().comparison.is_some() {
+            // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
+            let held = self.held();
+            let is_behind = !held.is_in_isr && wanted.offset > held.log.end_offset();
+            if !reading.any_replica || held.comparison.is_some() || is_behind {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
@@ -496,14 +498,16 @@ impl Partition {
             from = self.past_hole(&log, from);
             answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
         }
-        if let Some(diverging) = divergence(&log, wanted)? {
+        if let Some(diverging) = divergence(&log, wanted)?
+            && self.confirms_divergence(&log, wanted.last_fetched_epoch, wanted.offset)?
+        {
             answer.diverging_epoch = diverging;
             return Ok(answer);
         }
         let upto = offset_upto(&log, reading.upto);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
         let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
-        let is_stuck = |range| self.is_stuck_at_damage(&log, wanted.offset, range);
+        let is_stuck = |range| reading.follower.is_none() && self.is_stuck_at_damage(&log, wanted.offset, range);
         // A follower that catches up would take a wrong offset for a gap. Those in the ISR fetch from the high watermark on.
         let misleads = || {
             reading.follower.is_some() && wanted.offset < log.high_watermark() && log.has_wrong_offset(wanted.offset)
@@ -523,11 +527,16 @@ impl Partition {
             answer.aborted_transactions = Some(told.collect());
         }
         let is_held_back = reading.follower.is_some_and(|follower| self.is_held_back(follower.id));
-        let range = slice.range.into_iter().filter(|_| !is_held_back);
-        answer.records = Some(Records::Files(range.collect()));
-        if let Some(follower) = reading.follower.filter(|_| reading.reports) {
-            self.follower_fetched(role.leader_epoch, &follower.fetching(wanted), end)?;
+        let range = slice.range.filter(|_| !is_held_back);
+        if let Some(follower) = reading.follower.filter(|_| reading.reports)
+            && self.follower_fetched(role.leader_epoch, &follower.fetching(wanted), end, range.is_some())?
+            && range
+                .as_ref()
+                .is_some_and(|range| self.finds_damage(&log, wanted.offset, range))
+        {
+            return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
         }
+        answer.records = Some(Records::Files(range.into_iter().collect()));
         Ok(answer)
     }
 

@@ -546,3 +546,32 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
         assert_eq!(partition.cut_diverging(1, theirs, 0).unwrap().end, end);
     }
 }
+
+#[test]
+fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = doubtful(&folder);
+    partition.log().copy_again(0).unwrap();
+    partition.log().advance_high_watermark(4);
+    for (isr, end, expected) in [
+        (vec![LEADER, OWN], 4, 4),
+        (vec![LEADER, OWN], 3, 4),
+        (vec![LEADER], 3, 3),
+    ] {
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr)
+        });
+        let _ = partition.cut_diverging(
+            1,
+            Diverging {
+                epoch: 0,
+                end,
+                log_start: 0,
+            },
+            0,
+        );
+        assert_eq!(partition.log().end_offset(), expected);
+    }
+}
