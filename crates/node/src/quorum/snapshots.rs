@@ -24,7 +24,7 @@ const QUORUM_STATE: &str = "quorum-state";
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Exists if a leader has asked this controller to give up committed records. It has the reason as text.
 pub const CONFLICT: &str = ".ottla_conflict";
-/// Larger files are refused. None of these files ever comes close to this size.
+/// Size limit for the files that formatting writes. Later snapshots have none, because the log before them may be gone.
 const LARGEST_FILE: u64 = 1 << 31;
 
 /// Lists the complete snapshots in a folder. Removes incomplete ones and those that are marked as deleted.
@@ -46,7 +46,7 @@ pub fn find(folder: &Path) -> io::Result<BTreeSet<SnapshotId>> {
 
 /// Reads a whole snapshot into memory, without checking its content.
 pub fn read(folder: &Path, id: SnapshotId) -> io::Result<Vec<u8>> {
-    read_file(&folder.join(id.file_name()))
+    fs::read(folder.join(id.file_name()))
 }
 
 /// Reads `bootstrap.checkpoint`; `None` if it does not exist. It has no effect once its records are in the log.
