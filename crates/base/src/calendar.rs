@@ -1,6 +1,8 @@
 //! Converts between timestamps and dates of the Gregorian calendar, in UTC.
 
 use crate::types::Timestamp;
+use regex::Regex;
+use std::sync::LazyLock;
 
 /// Milliseconds in a day. Timestamps ignore leap seconds, so all days are equally long.
 const DAY_MS: i64 = 86_400_000;
@@ -82,8 +84,10 @@ impl DateTime {
 /// Reads an ISO 8601 duration like `P1DT2H3M4.5S`, as Java's `Duration.parse` does. Returns milliseconds.
 pub fn duration(text: &str) -> Option<i64> {
     // The groups are: 1 the sign, 2 days, 3 everything from the `T`, 4 hours, 5 minutes, 6 seconds, 7 their fraction.
-    let parts = r"^(?i)([-+]?)P(?:([-+]?\d+)D)?(T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$";
-    let parts = regex::Regex::new(parts).ok()?.captures(text)?;
+    const PARTS: &str =
+        r"^(?i)([-+]?)P(?:([-+]?\d+)D)?(T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$";
+    static COMPILED: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(PARTS).ok());
+    let parts = COMPILED.as_ref()?.captures(text)?;
     let has = |group: usize| parts.get(group).is_some();
     // There must be at least one number, and another one after a `T`.
     if !(has(2) || has(3)) || has(3) && !(has(4) || has(5) || has(6)) {

@@ -145,6 +145,8 @@ impl Controller {
                     let resource = ConfigResource::new(kind, resource_name.clone());
                     let altered = self
                         .authorize(caller, &resource)
+                        // The request will be refused, and checking the rest would only delay the heartbeats of brokers.
+                        .and_then(|()| Controller::bounded(records.len()))
                         .and_then(|()| alter(&resource, &change));
                     altered.map(|altered| records.extend(altered))
                 }
@@ -201,6 +203,7 @@ impl Controller {
         if !is_new {
             self.check_exists(resource)?;
         }
+        Controller::bounded(outcomes.len())?;
         Ok(config_records(resource, outcomes))
     }
 
@@ -216,6 +219,7 @@ impl Controller {
         outcomes.extend(dropped);
         self.check_outcomes(resource, &stored, &outcomes, forwarded)?;
         self.check_exists(resource)?;
+        Controller::bounded(outcomes.len())?;
         Ok(config_records(resource, outcomes))
     }
 

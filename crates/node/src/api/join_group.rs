@@ -13,6 +13,9 @@ use ottla_decisions::group::Command;
 use ottla_schema::join_group_request::JoinGroupRequest;
 use ottla_schema::join_group_response::JoinGroupResponse;
 
+/// Clients offer a few protocols. Millions would delay all other groups of the coordinator.
+const MOST_PROTOCOLS: usize = 100_000;
+
 pub async fn handle(
     cx: &Context,
     process: &Process,
@@ -27,6 +30,9 @@ pub async fn handle(
     };
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return refuse(ErrorCode::GroupAuthorizationFailed);
+    }
+    if request.protocols.len() > MOST_PROTOCOLS {
+        return refuse(ErrorCode::InconsistentGroupProtocol);
     }
     // Used for the member id if the member is new. It is generated here, because the group's state machine must stay
     // deterministic.

@@ -410,6 +410,9 @@ pub(crate) fn needs_its_client(frame: &[u8]) -> bool {
 /// thousand partitions.
 const QUICKLY_DECODED: usize = 256 << 10;
 
+/// The same for any Produce request, which is enough for a million partitions. These requests reserve no memory for their response.
+const LARGEST_PRODUCE: usize = 128 << 20;
+
 /// Ordinary clients hardly send larger requests, apart from records. Each can occupy a thread for seconds.
 const HUGE_FRAME: usize = 512 << 10;
 
@@ -475,9 +478,14 @@ pub(crate) fn name_of(key: i16) -> &'static str {
     api.map_or("", |api| api.name.trim_end_matches("Request"))
 }
 
-/// Decodes a request without a limit on memory, and returns the future that handles it.
+/// Decodes a request that may be large, and returns the future that handles it.
 fn begin<'a>(services: &'a Services, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering<'a>, Outcome> {
-    begin_within(usize::MAX, services, peer, frame).map_err(|refused| match refused {
+    let budget = if is_produce(&frame) {
+        LARGEST_PRODUCE
+    } else {
+        usize::MAX
+    };
+    begin_within(budget, services, peer, frame).map_err(|refused| match refused {
         Refused::Outcome(outcome) => outcome,
         Refused::OverBudget => Outcome::Close(DecodeError::OverBudget.to_string()),
     })

@@ -8,7 +8,6 @@
 
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
-use crate::session::memory::turn_to_collect;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -22,12 +21,18 @@ use ottla_schema::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use std::collections::{HashMap, HashSet};
+use tokio::sync::Semaphore;
 
 /// First version that can ask for several groups at once (KIP-709).
 const FIRST_VERSION_WITH_GROUPS: i16 = 8;
 const FIRST_VERSION_WITH_IDS: i16 = 10;
 /// First version with an error code for the whole response. Older ones report errors only for each partition.
 const FIRST_VERSION_WITH_ERROR: i16 = 2;
+
+/// A small request for several groups may collect most of the state of their coordinators. So only a few responses at a time may
+/// grow beyond this size.
+const LARGE_RESPONSE: usize = 1 << 20;
+static LARGE_RESPONSES: Semaphore = Semaphore::const_new(8);
 
 pub async fn handle(
     cx: &Context,
@@ -52,23 +57,30 @@ pub async fn handle(
             fetch(cx, metadata, coordinators, asked, stability).await,
         );
     }
-    // Consumers ask for one group, so they never wait here.
-    let _collecting = if request.groups.len() > 1 {
-        turn_to_collect().await
-    } else {
-        None
-    };
     let mut asked = Asked::default();
     let mut groups = Vec::with_capacity(request.groups.len());
+    let (mut bytes, mut turn) = (0, None);
     for mut group in request.groups {
+        if bytes > LARGE_RESPONSE && turn.is_none() {
+            turn = LARGE_RESPONSES.acquire().await.ok();
+        }
         if asked.is_new(&mut group) {
-            groups.push(fetch(cx, metadata, coordinators, group, stability).await);
+            let found = fetch(cx, metadata, coordinators, group, stability).await;
+            bytes += size_of_offsets(&found);
+            groups.push(found);
         }
     }
     OffsetFetchResponse {
         groups,
         ..OffsetFetchResponse::default()
     }
+}
+
+fn size_of_offsets(group: &OffsetFetchResponseGroup) -> usize {
+    let offsets = group.topics.iter().flat_map(|topic| &topic.partitions);
+    offsets
+        .map(|offset| size_of_val(offset) + offset.metadata.as_ref().map_or(0, CompactString::len))
+        .sum()
 }
 
 /// Offsets that a request has asked for so far. Each is returned only once, because its metadata can be a thousand

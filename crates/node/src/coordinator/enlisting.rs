@@ -13,6 +13,7 @@ use ottla_decisions::metadata::Image;
 use ottla_remote::peers::broker::RemoteBroker;
 use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTransaction};
 use ottla_schema::add_partitions_to_txn_response::{AddPartitionsToTxnResponse, AddPartitionsToTxnResult};
+use ottla_schema::writer::LONGEST_STRING;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -76,6 +77,10 @@ impl Enlisting {
         let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         if coordinator == self.way.node_id {
             return Ok(self.transactions.add_partitions(image, transaction).await);
+        }
+        // Replaced invalid UTF-8 can make an id too long to be sent, and the request is shared with other producers.
+        if transaction.transactional_id.len() > LONGEST_STRING {
+            return Err(ErrorCode::InvalidProducerIdMapping);
         }
         let (asker, answer) = oneshot::channel();
         let question = Question { transaction, asker };

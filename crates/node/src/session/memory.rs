@@ -121,7 +121,7 @@ pub async fn share(peer: &Peer, frame: &[u8]) -> Option<SemaphorePermit<'static>
     free.acquire_many(size as u32).await.ok()
 }
 
-/// Limits how many requests collect a response from several coordinators at the same time. Such a request is small, but its
+/// Limits how many requests collect a response from all coordinators at the same time. Such a request is small, but its
 /// response may hold most of their state.
 pub async fn turn_to_collect() -> Option<SemaphorePermit<'static>> {
     static TURNS: Semaphore = Semaphore::const_new(8);

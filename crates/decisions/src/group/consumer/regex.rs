@@ -16,6 +16,10 @@ const MOST_BYTES: usize = 1 << 20;
 /// To ignore case in a Unicode class, the engine looks at each of its characters, which may take 50 ms. `MOST_BYTES` applies
 /// only afterwards.
 const MOST_FOLDED: usize = 8;
+/// Without that, each such class still takes 16 KB before `MOST_BYTES` applies.
+const MOST_CLASSES: usize = 500;
+/// Matching takes memory for each capturing group in each state, which `MOST_BYTES` does not count. Only named groups capture here.
+const MOST_NAMED: usize = 32;
 const NESTED: &str = "invalid nested repetition operator";
 
 /// A pattern that must match the whole name of a topic.
@@ -29,7 +33,13 @@ impl Pattern {
         // valid.
         build(&pattern)
             .and_then(|_| build(&format!("\\A(?:{pattern})\\z")))
-            .map(Pattern)
+            .and_then(|regex| {
+                if regex.captures_len() - 1 > MOST_NAMED {
+                    Err(regex::Error::CompiledTooBig(MOST_BYTES))
+                } else {
+                    Ok(Pattern(regex))
+                }
+            })
             .map_err(|error| describe(&error.to_string()))
     }
 
@@ -55,19 +65,27 @@ fn build(pattern: &str) -> Result<Regex, regex::Error> {
             .size_limit(MOST_BYTES)
             .build()
     };
-    build(false).or_else(|_| match folded_classes(pattern) {
-        0..=MOST_FOLDED => build(true),
-        _ => Err(regex::Error::CompiledTooBig(MOST_BYTES)),
+    build(false).or_else(|_| {
+        let most = if ignores_case(pattern) {
+            MOST_FOLDED
+        } else {
+            MOST_CLASSES
+        };
+        if large_classes(pattern) > most {
+            return Err(regex::Error::CompiledTooBig(MOST_BYTES));
+        }
+        build(true)
     })
 }
 
-/// An upper bound for the number of large Unicode classes whose case is ignored.
-fn folded_classes(pattern: &str) -> usize {
+fn ignores_case(pattern: &str) -> bool {
     let is_flag = |letter: &char| letter.is_ascii_alphabetic();
     let mut groups = pattern.split("(?").skip(1);
-    if !groups.any(|group| group.chars().take_while(is_flag).any(|flag| flag == 'i')) {
-        return 0;
-    }
+    groups.any(|group| group.chars().take_while(is_flag).any(|flag| flag == 'i'))
+}
+
+/// An upper bound for the number of large Unicode classes.
+fn large_classes(pattern: &str) -> usize {
     let is_large = |pair: &&[u8]| match pair {
         [b'\\', letter] => b"pPSWDwxuU".contains(letter),
         [b'-', end] => !end.is_ascii(),
@@ -117,6 +135,11 @@ fn translate(pattern: &str) -> Result<String, &'static str> {
                     return Err(BAD_PERL);
                 }
                 length = 2;
+            }
+            '(' => {
+                plain.push_str("(?:");
+                rest = rest.get(1..).unwrap_or_default();
+                continue;
             }
             _ => {}
         }
@@ -329,5 +352,14 @@ mod tests {
                 "{piece}"
             );
         }
+    }
+
+    #[test]
+    fn thousands_of_groups_take_no_memory_for_captures() {
+        let pattern = Pattern::compile(&"(a?)".repeat(6_000)).unwrap();
+        assert_eq!(pattern.0.captures_len(), 1);
+        assert!(pattern.matches("aaa"));
+        let named = |count| String::from_iter((0..count).map(|number| format!("(?P<n{number}>a?)")));
+        assert!(Pattern::compile(&named(32)).is_ok() && Pattern::compile(&named(2_000)).is_err());
     }
 }
