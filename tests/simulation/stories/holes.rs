@@ -82,6 +82,9 @@ pub const ALL: &[Story] = &[
     story("uncommitted-end-has-old-epoch", CLUSTER, |stage| {
         Box::pin(uncommitted_end_is_damaged(stage, clear_last_epoch))
     }),
+    story("repaired-log-stays-trusted", CLUSTER, |stage| {
+        Box::pin(repaired_log_stays_trusted(stage))
+    }),
     story("leader-has-wrong-epoch-file", CLUSTER, |stage| {
         Box::pin(leader_has_wrong_epoch_file(stage))
     }),
@@ -270,6 +273,22 @@ async fn leader_has_wrong_epoch_file(stage: &Stage) {
     set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "2").await;
     stage.write(partition, 3).await;
     stage.judge(partition).await;
+}
+
+/// A power failure must not bring back the doubtful offset of a log that was copied again. The replica would disown all later
+/// records, although it may be the only one that still has them.
+async fn repaired_log_stays_trusted(stage: &Stage) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    stage.write_sized(partition, 5, 1_000, PATIENCE).await;
+    stage.cluster.stop(2).await;
+    damage(stage, (2, partition), 0, halve);
+    stage.cluster.start(2);
+    stage.let_lead(2).await;
+    let flushed = disk::flushed_files(&stage.cluster.folder(2).join(partition.to_string())).expect("a folder");
+    if flushed.keys().any(|name| name == ".ottla_doubtful") {
+        stage.history.wrong("the disk still has the doubtful offset");
+    }
 }
 
 /// A share group never returns to records that it has passed, so it must not pass those that only the leader has damaged.

@@ -231,6 +231,8 @@ impl Log {
     pub(crate) fn trust_all(&self) -> io::Result<()> {
         if self.doubtful_from().is_some() {
             replace::remove_if_there(&self.folder.named(folder::DOUBTFUL))?;
+            // If a power failure brought the file back, the replica would disown all records that it has got since.
+            may_take_long(|| replace::sync_folder(&self.path()))?;
             self.doubtful.store(i64::MAX, Ordering::Release);
         }
         Ok(())
