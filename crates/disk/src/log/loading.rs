@@ -328,12 +328,8 @@ impl LogDirs {
 
     /// Reads the checkpoints of a dir, removes its marker of a clean shutdown, and returns the folders to open.
     fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<(Vec<FoundFolder>, Arc<Checkpoints>)> {
-        let mut recovery_points = dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?;
-        // That file may be lost, or come from the same backup as the logs.
-        let closed_ends = at_clean_stop(dir, checkpoint::CLOSED_ENDS)?;
-        recovery_points.extend(closed_ends.into_iter().filter(|(_, end)| *end != NOT_OPENED));
         let checkpoints = Arc::new(Checkpoints {
-            recovery_points,
+            recovery_points: recovery_points(dir, warnings)?,
             high_watermarks: dir.checkpoint(checkpoint::HIGH_WATERMARKS, warnings)?,
             log_starts: dir.checkpoint(checkpoint::LOG_STARTS, warnings)?,
             cleaned: dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?,
@@ -574,6 +570,25 @@ fn shares_all_gaps(log: &Log, rival: &Log) -> bool {
     };
     segments.iter().all(|segment| segment.damage().is_empty())
         && segments.iter().zip(segments.iter().skip(1)).all(is_shared)
+}
+
+/// Reads the recovery points. Their file may be lost, or come from the same backup as the logs, so the end offsets of a clean shutdown
+/// replace it. They would not count any more if this start is interrupted.
+fn recovery_points(dir: &Dir, warnings: &mut Vec<String>) -> io::Result<Offsets> {
+    let mut points = dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?;
+    let mut ends = at_clean_stop(dir, checkpoint::CLOSED_ENDS)?;
+    ends.remove(&stop_key());
+    ends.retain(|log, end| *end != NOT_OPENED && points.get(log) != Some(end));
+    if !ends.is_empty() {
+        points.extend(ends);
+        if let Err(error) = dir.write_checkpoint(checkpoint::RECOVERY_POINTS, points.clone()) {
+            warnings.push(format!(
+                "{}: the recovery points cannot be repaired: {error}",
+                dir.path().display()
+            ));
+        }
+    }
+    Ok(points)
 }
 
 /// Reads a checkpoint that is written at a clean shutdown. Empty if the last stop was not clean, or if it was a

@@ -1449,3 +1449,14 @@ fn a_late_flush_of_a_deleted_log_is_no_disk_error() {
     assert!(log.flush(3, NOW).is_err());
     assert!(broker.path("one/.ottla_running").exists());
 }
+
+#[test]
+fn the_end_offsets_of_a_clean_stop_survive_an_interrupted_start() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 5);
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    std::fs::write(broker.path("one/recovery-point-offset-checkpoint"), "0\n1\nt 0 2\n").unwrap();
+    let (broker, _) = broker.restart(false).0.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().recovery_point(), 5);
+}
