@@ -504,6 +504,10 @@ impl Hosting {
             self.brokers.follow(image);
         }
         let mut settings = SettingsOf::new(image, broker);
+        // A leader must never combine its ISR with a lower `min.insync.replicas` than the controller had for it. It would commit
+        // records without the eligible replicas. So a lower value is applied after the partitions, and all else before.
+        let is_lower = |old: &LogSettings, new: &LogSettings| new.min_insync_replicas < old.min_insync_replicas;
+        self.apply_configs(image, changes, &mut settings, |old, new| !is_lower(old, new));
         let (mut to_make, mut settled) = (false, Vec::new());
         for (id, index) in &changes.partitions {
             if let Some(topic) = image.topic_by_id(*id) {
@@ -521,7 +525,7 @@ impl Hosting {
             // Notified last, because the task that creates logs would block the planning of others.
             self.planned.notify_one();
         }
-        self.apply_configs(image, changes, &mut settings);
+        self.apply_configs(image, changes, &mut settings, is_lower);
     }
 
     /// Applies the metadata of one partition. Returns `true` if its log must still be created.
@@ -719,26 +723,31 @@ impl Hosting {
     }
 
     /// Applies changed configs to the logs. Broker configs can change every topic, because they are the defaults.
-    fn apply_configs(&self, image: &Image, changes: &Changes, settings: &mut SettingsOf<'_>) {
+    /// `is_due` gets the old and the new settings of a log.
+    fn apply_configs(
+        &self,
+        image: &Image,
+        changes: &Changes,
+        settings: &mut SettingsOf<'_>,
+        is_due: impl Fn(&LogSettings, &LogSettings) -> bool,
+    ) {
         let kinds = |kind| changes.configs.iter().filter(move |resource| resource.kind == kind);
         let all = kinds(ResourceKind::Broker).next().is_some();
-        let named: Vec<&str> = kinds(ResourceKind::Topic)
+        let named: BTreeSet<&str> = kinds(ResourceKind::Topic)
             .map(|resource| resource.name.as_str())
             .collect();
         if !all && named.is_empty() {
             return;
         }
         let concerns = |topic: &Topic| all || named.contains(&topic.name.as_str());
-        self.replicas.configure_planned(|id| {
-            let topic = image.topic_by_id(id).filter(|topic| concerns(topic))?;
-            Some(settings.compute(&topic.name))
-        });
+        let changed = |id| image.topic_by_id(id).filter(|topic| concerns(topic));
+        self.replicas
+            .configure_planned(|id| Some(settings.compute(&changed(id)?.name)), &is_due);
         for partition in self.replicas.all() {
-            if !all && !named.contains(&partition.topic.as_str()) {
-                continue;
-            }
-            if let Some(topic) = image.topic_by_id(partition.topic_id) {
-                partition.set_settings(settings.of(topic));
+            if let Some(new) = changed(partition.topic_id).map(|topic| settings.of(topic))
+                && is_due(&partition.log().settings(), &new)
+            {
+                partition.set_settings(new);
             }
         }
     }

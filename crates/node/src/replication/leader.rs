@@ -294,6 +294,13 @@ impl Leader {
         follower.is_some_and(|follower| follower.served_from.replace(offset) == Some(offset))
     }
 
+    /// Whether this follower has got records from this leader, so that their logs matched then.
+    pub(crate) fn has_served(&self, id: NodeId) -> bool {
+        self.followers
+            .iter()
+            .any(|follower| follower.id == id && follower.served_from.is_some())
+    }
+
     pub(crate) fn follower_ids(&self) -> impl ExactSizeIterator<Item = NodeId> {
         self.followers.iter().map(|follower| follower.id)
     }
@@ -534,8 +541,11 @@ impl Leader {
     }
 
     /// The controller has accepted a proposal. The response may be outdated.
+    ///
+    /// A smaller ISR counts only once it arrives with the metadata. `min.insync.replicas` may have been raised before, and then the
+    /// removed replicas can still be elected, so nothing must be committed without them.
     pub(crate) fn agreed(&mut self, asked: &IsrProposal, partition_epoch: i32, isr: Vec<NodeId>) {
-        if self.is_answer_to(asked) && partition_epoch >= self.partition_epoch {
+        if isr.len() >= self.isr.len() && self.is_answer_to(asked) && partition_epoch >= self.partition_epoch {
             self.partition_epoch = partition_epoch;
             self.isr = isr;
             self.proposed = None;

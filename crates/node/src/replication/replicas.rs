@@ -209,12 +209,18 @@ impl Replicas {
     }
 
     /// Changes the settings of logs that are not created yet.
-    pub fn configure_planned(&self, settings: impl Fn(Uuid) -> Option<Arc<LogSettings>>) {
+    pub fn configure_planned(
+        &self,
+        settings: impl Fn(Uuid) -> Option<Arc<LogSettings>>,
+        is_due: impl Fn(&LogSettings, &LogSettings) -> bool,
+    ) {
         for key in self.planned() {
             let Some(settings) = settings(key.0) else { continue };
             self.settled(key, |found| {
                 // If its log was created meanwhile, the caller configures it next.
-                if let Some(Held::Planned(planned)) = found {
+                if let Some(Held::Planned(planned)) = found
+                    && is_due(&planned.plan.settings, &settings)
+                {
                     let plan = planned.plan.clone();
                     self.plan(Plan { settings, ..plan });
                 }

@@ -114,7 +114,7 @@ fn a_follower_with_all_committed_records_joins_the_isr_and_is_waited_for() {
 }
 
 #[test]
-fn a_lagging_follower_leaves_the_isr_once_the_controller_agrees() {
+fn a_lagging_follower_leaves_the_isr_once_the_metadata_shows_it() {
     let mut world = World::new(&[1, 2, 3]);
     world.fetch(2, 100).unwrap();
     world.fetch(3, 100).unwrap();
@@ -127,6 +127,8 @@ fn a_lagging_follower_leaves_the_isr_once_the_controller_agrees() {
     assert_eq!(world.committed(), Some(100), "3 counts as long as it may be elected");
     let asked = world.leader.proposal(10).unwrap();
     world.leader.agreed(&asked, 1, vec![1, 2]);
+    assert_eq!(world.committed(), Some(100), "min.insync.replicas may have been raised");
+    world.leader.update(&known(&[1, 2], 1), world.now);
     assert_eq!(world.committed(), Some(110));
 }
 
