@@ -16,7 +16,7 @@ pub async fn handle(
     controller: &ControllerAccess,
     request: DeleteTopicsRequest,
 ) -> Result<DeleteTopicsResponse, Stopped> {
-    controller.control(cx, request).await
+    controller.delete_topics(cx, request).await
 }
 
 impl Controlled for DeleteTopicsRequest {

@@ -118,8 +118,14 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_schema::alter_configs_request::AlterConfigsRequest;
+use ottla_schema::delete_topics_request::DeleteTopicsRequest;
+use ottla_schema::end_txn_request::EndTxnRequest;
+use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::share_fetch_request::ShareFetchRequest;
+use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::{Failing, Message};
 use std::pin::Pin;
@@ -404,6 +410,28 @@ pub(crate) fn is_produce(frame: &[u8]) -> bool {
 /// of them together all deliveries.
 pub(crate) fn needs_its_client(frame: &[u8]) -> bool {
     frame.starts_with(&ShareFetchRequest::KEY.to_be_bytes()) && holds(Rule::DropAbandonedFetches)
+}
+
+/// Whether a request can delete records once the controller gets it. If that takes long and the client leaves, it may do the job through
+/// another broker. The late request would then hit a new topic of the same name, or bring back an old config.
+pub(crate) fn does_harm_if_late(frame: &[u8]) -> bool {
+    let keys = [
+        DeleteTopicsRequest::KEY,
+        AlterConfigsRequest::KEY,
+        IncrementalAlterConfigsRequest::KEY,
+    ];
+    keys.iter().any(|key| frame.starts_with(&key.to_be_bytes()))
+}
+
+/// Whether a request must not begin once its client has left. The client may have gone on through a new connection, so it would set an
+/// offset back, or end the next transaction.
+pub(crate) fn is_outdated_without_client(frame: &[u8]) -> bool {
+    let keys = [
+        OffsetCommitRequest::KEY,
+        TxnOffsetCommitRequest::KEY,
+        EndTxnRequest::KEY,
+    ];
+    keys.iter().any(|key| frame.starts_with(&key.to_be_bytes())) || does_harm_if_late(frame)
 }
 
 /// Memory limit for decoding a large Produce request on a thread that also serves other clients. It is enough for some

@@ -70,6 +70,9 @@ pub struct Connection {
     pub turns: Arc<Turns>,
 }
 
+/// How long a request that does harm if it is late may run without its client.
+const UNATTENDED: Duration = Duration::from_secs(2);
+
 /// Time limit for the whole login exchange.
 const LOGIN: Duration = Duration::from_secs(60);
 
@@ -255,6 +258,8 @@ impl Connection {
         // for followers, and those behind them.
         let (mut unsent, mut later) = (Responses::default(), Later::default());
         let mut peer = self.peer.clone();
+        // Whether the client had closed the connection before its previous request was done.
+        let mut has_left = false;
         loop {
             // With `queued.max.request.bytes`, pending responses are sent before more requests are read. Otherwise
             // requests that wait for followers could use up that memory, and the fetches of these followers could not
@@ -275,6 +280,9 @@ impl Connection {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
+            if has_left && api::is_outdated_without_client(&frame) {
+                return Ok(self.send(&mut unsent).await?);
+            }
             self.place.used();
             if let Some(held) = &session {
                 // Re-authentication (KIP-368): the client begins a new login on the open connection before its session
@@ -319,6 +327,7 @@ impl Connection {
                 self.send_all(&mut later).await?;
                 self.patiently(sleep(peer.silence())).await?;
             }
+            has_left = has_peer_closed(self.stream.socket());
             // The response may wait and be sent together with the next one, unless requests of other clients could
             // delay the next one.
             let free = self.budget.is_none() && later.is_empty();
@@ -438,9 +447,13 @@ impl Connection {
             unread::ANSWERS.has_room().await;
         }
         let (needs_client, mut has_waited) = (api::needs_its_client(&frame), false);
+        let mut leaving = api::does_harm_if_late(&frame).then(|| Box::pin(self.client_leaves()));
         let mut handler = pin!(api::answer(&self.services, peer, frame));
         let measured = poll_fn(|task| {
-            if needs_client && has_waited && has_peer_closed(self.stream.socket()) {
+            let has_left = leaving
+                .as_mut()
+                .is_some_and(|leaving| leaving.as_mut().poll(task).is_ready());
+            if has_left || (needs_client && has_waited && has_peer_closed(self.stream.socket())) {
                 return Poll::Ready(Outcome::Close("the client has left while its request waited".into()));
             }
             has_waited = true;
@@ -465,6 +478,15 @@ impl Connection {
             }
         }
         answering.await
+    }
+
+    /// Resolves once the client has closed the connection. A client that does not wait for its response still gets its request
+    /// carried out, unless that is delayed.
+    async fn client_leaves(&self) {
+        sleep(UNATTENDED).await;
+        while !has_peer_closed(self.stream.socket()) {
+            sleep(UNATTENDED / 10).await;
+        }
     }
 
     /// Whether the next request has arrived completely, so that it can be handled without waiting for the client.

@@ -14,11 +14,14 @@ use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{AllRights, Caller, Controller, Moment, Outcome};
+use ottla_decisions::metadata::Image;
 use ottla_decisions::raft::replica;
 use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
 use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
 use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreatableTopicResult;
+use ottla_schema::delete_topics_request::DeleteTopicsRequest;
+use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::{Message, Request};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +33,8 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 /// Time limit for creating a topic automatically. The response does not need the topic, so the client should not wait
 /// long for a missing controller.
 const CREATION_PATIENCE: Duration = Duration::from_secs(1);
+/// Time limit for this broker to apply a deletion. A client that waits much longer would repeat its request.
+const DELETION_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The ways from this node to the active controller.
 pub struct ControllerAccess {
@@ -71,6 +76,30 @@ impl ControllerAccess {
     /// has applied the change, so that clients read their own writes.
     pub async fn control<R: Controlled>(&self, cx: &Context, request: R) -> Result<R::Answer, Stopped> {
         self.control_as(cx, cx.prefix.version, request).await
+    }
+
+    /// Like `control`, but waits for this broker's metadata even if the request is forwarded. The client may create the topic again at
+    /// once, and its records must not go to the old one.
+    pub async fn delete_topics(
+        &self,
+        cx: &Context,
+        request: DeleteTopicsRequest,
+    ) -> Result<DeleteTopicsResponse, Stopped> {
+        let published = &self.metadata.published;
+        let before = published.newest();
+        let response = self.control(cx, request).await?;
+        if !cx.peer.forwarded {
+            let deleted = response.responses.iter().filter(|topic| topic.error_code == 0);
+            let ids = Vec::from_iter(deleted.filter_map(|topic| before.topic_id(topic.name.as_ref()?)));
+            let are_gone =
+                |image: &Image| image.offset >= before.offset && ids.iter().all(|id| image.topic_by_id(*id).is_none());
+            let _ = timeout(
+                DELETION_PATIENCE,
+                published.wait_until(|image| are_gone(image).then_some(())),
+            )
+            .await;
+        }
+        Ok(response)
     }
 
     /// Lets the leader of the quorum answer a request about the quorum itself, if the client is authorized for `needs`.
