@@ -6,7 +6,7 @@
 use crate::config::error::ConfigError;
 use crate::config::key::{Key, ValueType};
 use crate::config::values::Values;
-use crate::config::{BrokerConfig, LiveConfig, Properties, group, keys, topic, value};
+use crate::config::{BrokerConfig, LiveConfig, Properties, group, keys, live, topic, value};
 use crate::types::NodeId;
 use std::collections::{HashMap, HashSet};
 
@@ -355,6 +355,8 @@ impl Rules<'_> {
                     )
                 }
             }
+            // Brokers would ignore such a value and use the default, which may be a shorter retention. Kafka accepts it.
+            _ if !self.forwarded => new.and_then(|text| live::type_error(name, text)).map_or(Ok(()), Err),
             _ => Ok(()),
         }
     }
@@ -628,6 +630,12 @@ mod tests {
                 rules(true, true, false),
                 "1",
                 outcome("cordoned.log.dirs", Some("/c")),
+                false,
+            ),
+            (
+                rules(true, true, false),
+                "",
+                outcome("log.retention.ms", Some("30d")),
                 false,
             ),
             (rules(true, true, false), "-1", outcome("a", Some("/c")), false),

@@ -232,7 +232,7 @@ fn is_per_broker(name: &str) -> bool {
 }
 
 /// Why the text is no valid value for a dynamic key. `None` if it is valid, or if the key is not a known dynamic one.
-fn type_error(name: &str, text: &str) -> Option<ConfigError> {
+pub(super) fn type_error(name: &str, text: &str) -> Option<ConfigError> {
     let base = listener_base(name).unwrap_or(name);
     keys::dynamic_broker(base)?.parse(text).err()
 }

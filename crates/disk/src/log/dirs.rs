@@ -332,6 +332,12 @@ impl LogDirs {
     fn doom_unopened(&self, topic: &str, partition: PartitionId, now: Timestamp) -> Result<(), Rejection> {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             let folder = dir.path().join(format!("{topic}-{partition}"));
+            // If the file system ignores case, this path may lead to the folder of another topic.
+            let is_listed =
+                || std::fs::read_dir(dir.path()).is_ok_and(|all| all.flatten().any(|entry| entry.path() == folder));
+            if folder.exists() && !is_listed() {
+                continue;
+            }
             let target = FolderName::with_suffix(topic, partition, Uuid((self.random)()), DELETE);
             let target = dir.path().join(target);
             let renamed = rename_if_there(&folder, &target).map_err(|error| {

@@ -139,6 +139,18 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
              the disk was replaced"
         )));
     }
+    let is_dropped = |line: &&str| *line != metadata && !config.log_dirs().iter().any(|folder| folder == line);
+    if let Some(dropped) = known
+        .lines()
+        .filter(is_dropped)
+        .find(|line| holds_something(Path::new(line)))
+    {
+        return Err(FormatError(format!(
+            "{} is empty and would take the place of {dropped}, which was in use. Check log.dirs, or run `ottla storage \
+             format --ignore-formatted` if that is intended",
+            found.empty.join(", ")
+        )));
+    }
     let Some(cluster_id) = found
         .formatted
         .values()
@@ -285,6 +297,16 @@ mod tests {
         }
         assert_eq!(run(&[], &[&one]), Ok(None), "it was taken out of log.dirs");
         assert!(run(&[], &[&one, &two]).is_ok(), "and added as a new one");
+    }
+
+    #[test]
+    fn a_misspelled_log_dir_is_not_formatted() {
+        let folder = Scratch::make().unwrap();
+        let [one, two, wrong] = ["one", "two", "tow"].map(|name| folder.path().join(name));
+        run(&[], &[&one, &two]).expect("formatted");
+        fs::create_dir(two.join("t-0")).unwrap();
+        assert!(run(&[], &[&one, &wrong]).is_err_and(|line| line.contains("would take the place of")));
+        assert_eq!(run(&[], &[&one, &two]), Ok(None));
     }
 
     #[test]
