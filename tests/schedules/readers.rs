@@ -141,7 +141,7 @@ fn follow(partition: &Partition) {
 fn clean(dirs: &LogDirs, partition: &Partition, ended: &AtomicBool) {
     for now in NOW + 1.. {
         let is_last = ended.load(Ordering::Relaxed);
-        if let Some(dirty) = dirs.grab_dirtiest(now) {
+        if let Some(dirty) = dirs.grab_dirtiest(&dirs.cleanable(), now) {
             // Fails if the log was truncated during the compaction.
             let _ = dirty.clean(&LIMITS, &Free, now);
         }

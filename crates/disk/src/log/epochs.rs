@@ -111,6 +111,28 @@ impl Epochs {
     }
 }
 
+/// Notices leader epochs that go back while a log is read in order. No checksum covers them.
+#[derive(Debug, Default)]
+pub struct EpochOrder {
+    previous: Option<BatchHeader>,
+    /// The epoch of the batch before `previous`.
+    earlier: Option<LeaderEpoch>,
+    /// The first batch whose successor has a lower epoch. One of the two is damaged.
+    pub broken_at: Option<Offset>,
+}
+
+impl EpochOrder {
+    /// Returns `false` for a batch whose epoch goes back. It must not be learned, because that would remove all later epochs.
+    pub fn accepts(&mut self, header: &BatchHeader) -> bool {
+        let previous = self.previous.replace(*header);
+        let later = previous.filter(|previous| (0..previous.leader_epoch).contains(&header.leader_epoch));
+        self.broken_at = self.broken_at.or(later.map(|later| later.base_offset));
+        // If the batch before it agrees with this one, the previous epoch may be too high instead.
+        let earlier = std::mem::replace(&mut self.earlier, previous.map(|previous| previous.leader_epoch));
+        later.is_none() || earlier.is_some_and(|earlier| earlier <= header.leader_epoch)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,13 +5,14 @@ use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::replica::{Log, Writer, segment_of};
 use crate::storage::replace::{read_if_small, remove_if_there};
-use crate::storage::scan::{LARGE_WINDOW, SMALL_WINDOW, Scan, Scanned};
+use crate::storage::scan::{SMALL_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, producer_snapshot};
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -32,6 +33,8 @@ pub struct Load<'a> {
 const LOOK_BACK: [u64; 3] = [64 << 10, 512 << 10, 8 << 20];
 /// Producers that wrote nothing in the last 10 minutes before the stop are not retrying any more.
 const RECENT_MS: i64 = 600_000;
+/// How many batches are looked up one by one to verify them. With more, it is cheaper to read on.
+const MOST_LOOKUPS: usize = 500;
 
 /// The oldest snapshot that can be trusted, if compaction has not gone beyond the offset `untouched`.
 ///
@@ -78,10 +81,7 @@ impl Log {
             broken: None,
         };
         let (producers, snapshot) = load.producers(&snapshots)?;
-        // The replay has read only headers, and a flipped bit in one could leave a transaction open for good.
-        if let Some((first, _)) = producers.ongoing().next() {
-            load.verify_from(first.max(snapshot))?;
-        }
+        load.verify_replayed(&producers, snapshot)?;
         writer.producers = producers;
         writer.producers.on_high_watermark(self.high_watermark());
         writer.last_snapshot = snapshot;
@@ -111,15 +111,41 @@ impl Load<'_> {
         Ok((replay.producers, snapshot))
     }
 
-    /// Sets `broken` if a batch from this offset on has a wrong checksum.
-    fn verify_from(&mut self, from: Offset) -> io::Result<()> {
-        for segment in self.segments.iter().skip(segment_of(self.segments, from)) {
+    /// The replay since `snapshot` has read only headers. A flipped bit in one could leave a transaction open for good, or make a
+    /// producer's next batch look like a duplicate. So this verifies the open transactions and each producer's last batch.
+    fn verify_replayed(&mut self, producers: &Producers, snapshot: Offset) -> io::Result<()> {
+        let last_batches = producers
+            .iter()
+            .filter_map(|(_, producer)| producer.batches.iter().next_back());
+        let mut offsets = Vec::from_iter(
+            last_batches
+                .map(|last| last.first_offset())
+                .filter(|first| *first >= snapshot),
+        );
+        offsets.sort_unstable();
+        let open = producers
+            .ongoing()
+            .next()
+            .map_or(self.until, |(first, _)| first.max(snapshot));
+        let rest = offsets.get(MOST_LOOKUPS).map_or(open, |offset| open.min(*offset));
+        for offset in offsets.into_iter().take_while(|offset| *offset < rest) {
+            self.verify(offset..offset + 1)?;
+        }
+        self.verify(rest..self.until)
+    }
+
+    /// Sets `broken` if a batch that begins at one of these offsets has a wrong checksum.
+    fn verify(&mut self, offsets: Range<Offset>) -> io::Result<()> {
+        let segments = self.segments.iter().skip(segment_of(self.segments, offsets.start));
+        for segment in segments.take_while(|segment| segment.base_offset.max(offsets.start) < offsets.end) {
             let file = segment.file()?;
-            let start = segment.start_of_walk(&file, from)?;
-            let mut scan = Scan::new(&file, start, segment.size(), segment.base_offset, LARGE_WINDOW);
-            while let Scanned::Batch { position, header } = scan.advance()? {
-                if header.base_offset >= from && !scan.is_intact(position, &header)? {
-                    self.broken.get_or_insert(segment.base_offset);
+            let start = segment.start_of_walk(&file, offsets.start)?;
+            let mut scan = Scan::new(&file, start, segment.size(), segment.base_offset, SMALL_WINDOW);
+            while let Scanned::Batch { position, header } = scan.advance()?
+                && header.base_offset < offsets.end
+            {
+                if header.base_offset >= offsets.start && !scan.is_intact(position, &header)? {
+                    self.broken = self.broken.into_iter().chain([segment.base_offset]).min();
                     return Ok(());
                 }
             }

@@ -52,7 +52,7 @@ mod voter_mark;
 /// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
 pub use append::{Appended, How};
-pub use cleaner::{Brake, CleanError, CleanReport, CleanerLimits, Dirty};
+pub use cleaner::{Brake, CleanError, CleanReport, Cleanable, CleanerLimits, Dirty};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;
 pub use keeping::FailedDir;

@@ -299,7 +299,9 @@ fn copy_piece(log: &Log, copy: &Log, max_bytes: u32, upto: Offset, now: Timestam
         .bytes()
         .map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))?;
     if !bytes.is_empty() {
-        copy.append_as_follower(&bytes, LeaderEpoch::MAX, now)?;
+        if slice.has_wrong_offset() || copy.append_as_follower(&bytes, LeaderEpoch::MAX, now)?.is_none() {
+            return Err(refuse(ErrorCode::CorruptMessage, "a batch has a wrong offset"));
+        }
         copy.advance_high_watermark(log.high_watermark());
     }
     Ok(bytes.len() as u32)

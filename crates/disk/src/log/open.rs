@@ -7,6 +7,7 @@
 //! not have these records. But a replica must not claim more than it can prove. If records are missing or damaged, the
 //! log is marked as doubtful from there on, and is copied again once another replica leads (`Log::copy_again`).
 
+mod epoch_checks;
 mod missing;
 mod txn_indexes;
 
@@ -299,7 +300,7 @@ impl Opening<'_> {
         let first_scanned = self.first_scanned(&segments)?;
         if self.epochs_are_new {
             let until = first_scanned.map_or(segments.len(), |index| index);
-            epochs = recover::epochs_of(&segments[..until])?;
+            epochs = self.rebuild_epochs(&segments[..until])?;
         }
         let before = epochs.clone();
         let until = first_scanned
@@ -316,10 +317,7 @@ impl Opening<'_> {
             }
             None => {
                 let (end, epoch) = self.clean_end(&segments)?.unwrap_or((0, -1));
-                if epochs.latest().unwrap_or(-1) < epoch {
-                    self.warn("leader-epoch-checkpoint was older than the log and is made anew".into());
-                    epochs = recover::epochs_of(&segments)?;
-                }
+                self.check_last_epoch(&mut epochs, &segments, (end, epoch))?;
                 let (producers, snapshot) = self.load(&segments, end, &snapshots)?;
                 (producers, snapshot, end)
             }
@@ -334,8 +332,9 @@ impl Opening<'_> {
             && epochs.latest().unwrap_or(-1) < epoch
         {
             self.warn("leader-epoch-checkpoint does not fit the log and is made anew".into());
-            epochs = recover::epochs_of(&segments)?;
+            epochs = self.rebuild_epochs(&segments)?;
         }
+        self.look_for_wrong_epoch(&segments, end_offset, &before, &epochs)?;
         // The epochs have to confirm the log start offset at the next start, too.
         epochs.truncate_start(self.how.log_start);
         if cut || self.epochs_are_new || epochs != before {
@@ -418,13 +417,6 @@ impl Opening<'_> {
             may_lack_markers,
             now: self.how.now,
         })
-    }
-
-    /// Whether the log has records before its first leader epoch that were not deleted.
-    fn begin_too_late(&self, epochs: &Epochs, segments: &[Arc<Segment>]) -> io::Result<bool> {
-        let base = segments.first().map_or(0, |first| first.base_offset);
-        let start = epochs.entries().first().map_or(0, |entry| entry.start);
-        Ok(start > base.max(self.how.log_start) && first_offset(segments)?.is_some_and(|first| first < start))
     }
 
     /// Whether a transaction may be open only because its marker was lost. This is stored until the transactions were
@@ -642,16 +634,13 @@ impl Opening<'_> {
         } else {
             (has_shrunk || ends_early).then_some(end)
         };
-        // The checksum of a batch does not cover its offset, and no later batch confirms that of the last one. In a
-        // compacted log, only the end offset of the last process tells a flipped bit from a real gap.
-        let skipped = scanned.gap_before_last_batch();
-        let skipped =
-            skipped.filter(|_| self.how.replicated && (self.has_grown_to(end) || !self.settings.batches.compacted));
+        let skipped = scanned.gap_before_last_batch().filter(|_| self.doubts_last_gap(end));
         if let Some(lost) = lost.or(skipped.or(unexplained).map(|from| from..Offset::MAX)) {
             self.warn(format!("records are missing or damaged from offset {} on", lost.start));
             self.report.lost_from = Some(lost.start);
             self.doubt(lost.start..if ends_early { Offset::MAX } else { lost.end })?;
         }
+        self.doubt_header(replay.epoch_order.broken_at)?;
         let before = segments.len();
         let recovered = recover::settle_all(segments, first, recovery_point, scanned)?;
         if segments.len() < before {

@@ -3,11 +3,12 @@
 use crate::log::replica::{Log, Segments, aborted_between, segment_of};
 use crate::log::tail::TailPosition;
 use crate::storage::limits::is_bad_sector;
-use crate::storage::positioned::read_at_most;
+use crate::storage::positioned::{read_at_most, read_on};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
 use bytes::Bytes;
+use ottla_base::blocking::Thread;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::types::{ErrorCode, Offset};
 use ottla_schema::file_range::FileRange;
@@ -68,6 +69,18 @@ impl LogSlice {
             Err(SegmentError::Broken { .. }) if !headers.is_empty() => Ok(headers),
             walked => walked.map(|()| headers).map_err(ReadError::from),
         }
+    }
+
+    /// Whether the file has another base offset for the first batch. `Log::read` does not look at the latest batches, whose
+    /// positions it remembers.
+    pub fn has_wrong_offset(&self) -> bool {
+        let (Some(range), mut stored) = (&self.range, [0; 8]) else {
+            return false;
+        };
+        let read = range
+            .open()
+            .and_then(|file| read_on(Thread::MayServeClients, &file, &mut stored, range.position));
+        read.is_ok() && Offset::from_be_bytes(stored) != self.first_offset
     }
 
     /// The segment that was read, and those after it.
@@ -178,21 +191,6 @@ impl Log {
             Err(ReadError::Io(error)) if self.replace_deleted_files(&error) => Err(ReadError::Corrupt),
             found => found.map(|slice| slice.unwrap_or(nothing)),
         }
-    }
-
-    /// Whether the batch that holds `from` has a wrong base offset. `read` checks that, too, except among the latest batches, whose
-    /// positions it remembers.
-    pub fn has_wrong_offset(&self, from: Offset) -> bool {
-        let view = self.view(from, Offset::MAX);
-        let budget = ByteBudget {
-            max_bytes: 0,
-            at_least_one: false,
-        };
-        view.first.is_some()
-            && matches!(
-                self.read_by_index(from, view.end, &view, budget),
-                Err(ReadError::Corrupt)
-            )
     }
 
     /// Reads without any index if the tail knows both positions, which is the usual case for a consumer that keeps up.

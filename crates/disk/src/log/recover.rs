@@ -6,7 +6,7 @@
 //! are repaired, the caller learns from which offset on the records should be copied from another replica
 //! (`Outcomes::lost`).
 
-use crate::log::epochs::Epochs;
+use crate::log::epochs::{EpochOrder, Epochs};
 use crate::log::open::Damaged;
 use crate::log::producers::{Judge, Producers, Verdict};
 use crate::log::replica::aborted_between;
@@ -31,6 +31,7 @@ use std::sync::Arc;
 pub struct Replay {
     pub producers: Producers,
     pub epochs: Epochs,
+    pub epoch_order: EpochOrder,
     /// The aborted transactions that were found, for the transaction index of the current segment.
     pub aborted: Vec<AbortedTxn>,
     /// The base offset of the first segment in which `walk` has met damage.
@@ -112,6 +113,7 @@ impl Replay {
         Replay {
             producers,
             epochs,
+            epoch_order: EpochOrder::default(),
             aborted: Vec::new(),
             broken: None,
             listed: None,
@@ -175,7 +177,9 @@ impl Replay {
     }
 
     fn batch(&mut self, segment: &Segment, position: u64, header: &BatchHeader) -> io::Result<()> {
-        self.epochs.learn(header, segment.base_offset);
+        if self.epoch_order.accepts(header) {
+            self.epochs.learn(header, segment.base_offset);
+        }
         if !header.has_producer_id() {
             return Ok(());
         }
@@ -361,6 +365,10 @@ pub fn scan_all(
     replay: &mut Replay,
 ) -> io::Result<Outcomes> {
     let mut outcomes: Vec<Outcome> = Vec::new();
+    let earlier = segments.iter().take(first).rfind(|segment| segment.size() > 0);
+    if let Some(Ok(Some(last))) = earlier.map(|segment| segment.last_batch()) {
+        replay.epoch_order.accepts(&last);
+    }
     for (index, segment) in segments.iter().enumerate().skip(first) {
         if index > 0 {
             // Writes a producer snapshot for each segment, because the next recovery may begin at any of them.
@@ -473,7 +481,10 @@ fn scan(source: Source<'_>, settings: &LogSettings, replay: &mut Replay) -> io::
         }
     }
     if !outcome.ends_log {
-        outcome.take(source, pending, replay)?;
+        // The next segment has to agree with the last batch, if that follows a gap.
+        let next_base = source.with_later.get(1).map_or(Offset::MAX, |next| next.base_offset);
+        let fits = |last: &BatchHeader| last.base_offset == outcome.next_offset || last.next_offset() <= next_base;
+        outcome.take(source, pending.filter(|(_, last)| fits(last)), replay)?;
     }
     Ok(outcome)
 }
@@ -563,16 +574,18 @@ fn describe(segment: &Segment, damage: &Damage) -> Damaged {
 }
 
 /// Rebuilds the leader epochs from the batches of these segments.
-pub fn epochs_of(segments: &[Arc<Segment>]) -> io::Result<Epochs> {
-    let mut epochs = Epochs::default();
+pub fn epochs_of(segments: &[Arc<Segment>]) -> io::Result<(Epochs, EpochOrder)> {
+    let (mut epochs, mut order) = (Epochs::default(), EpochOrder::default());
     for segment in segments {
         let walked = segment.walk(0, segment.size(), LARGE_WINDOW, |_, header| {
-            epochs.learn(header, segment.base_offset);
+            if order.accepts(header) {
+                epochs.learn(header, segment.base_offset);
+            }
             true
         });
         if let Err(SegmentError::Io(error)) = walked {
             return Err(error);
         }
     }
-    Ok(epochs)
+    Ok((epochs, order))
 }

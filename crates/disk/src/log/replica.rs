@@ -90,6 +90,13 @@ pub(crate) fn segment_of(segments: &[Arc<Segment>], offset: Offset) -> usize {
         .saturating_sub(1)
 }
 
+/// See `Log::header_at`.
+pub(super) fn header_at(segments: &[Arc<Segment>], offset: Offset) -> Option<BatchHeader> {
+    let segment = segments.get(segment_of(segments, offset))?;
+    let found = segment.locate(offset, segment.size()).ok().flatten();
+    found.map(|(_, header)| header)
+}
+
 /// Aborted transactions that overlap `from..until`, read from the transaction indexes of these segments.
 pub(crate) fn aborted_between(segments: &[Arc<Segment>], from: Offset, until: Offset) -> io::Result<Vec<AbortedTxn>> {
     let mut found = Vec::new();
@@ -612,10 +619,7 @@ impl Log {
 
     /// Header of the batch that holds this offset, or of the next batch in the same segment if none does.
     pub fn header_at(&self, offset: Offset) -> Option<BatchHeader> {
-        let segments = self.segments();
-        let segment = segments.get(segment_of(&segments, offset))?;
-        let found = segment.locate(offset, segment.size()).ok().flatten();
-        found.map(|(_, header)| header)
+        header_at(&self.segments(), offset)
     }
 
     /// First offsets and producers of all open transactions.

@@ -182,12 +182,15 @@ impl Log {
 }
 
 fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
-    let seems_so = || latest_time(segment).map(|latest| now.saturating_sub(latest) > settings.retention_ms);
+    let is_expired = |time: Timestamp| now.saturating_sub(time) > settings.retention_ms;
+    let seems_so = || latest_time(segment).map(is_expired);
     if settings.retention_ms < 0 || !seems_so()? {
         return Ok(false);
     }
+    // Usually the time of the file confirms the index, and the segment need not be read.
+    let is_file_young = segment.modified().is_ok_and(|time| !is_expired(time));
     // A segment that cannot be read must expire, too.
-    let _ = segment.confirm_largest();
+    let _ = segment.confirm_largest(is_file_young);
     seems_so()
 }
 

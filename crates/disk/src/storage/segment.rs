@@ -272,12 +272,21 @@ impl Segment {
     pub fn locate(&self, offset: Offset, end: u64) -> Result<Option<(u64, BatchHeader)>, SegmentError> {
         let file = self.file()?;
         let start = self.start_of_walk(&file, offset)?;
-        let mut found = None;
+        let (mut found, mut shortened) = (None, None);
         self.walk(start, end, SMALL_WINDOW, |position, header| {
-            found = (header.last_offset() >= offset).then_some((position, *header));
+            if header.last_offset() >= offset {
+                found = Some((position, *header));
+            } else {
+                shortened = (header.base_offset + Offset::from(header.count) > offset).then_some(position);
+            }
             found.is_none()
         })?;
-        Ok(found)
+        // After a batch with more records than offsets, a gap is not the work of compaction.
+        let is_gap = found.is_none_or(|(_, header)| header.base_offset > offset);
+        match shortened {
+            Some(position) if is_gap => Err(SegmentError::Broken { position }),
+            _ => Ok(found),
+        }
     }
 
     /// The header of the last batch; `None` if there is none.
@@ -465,14 +474,15 @@ impl Segment {
         Ok(largest)
     }
 
-    /// Looks once at all batches after the last entry of the time index, because that may have lost its end. This can
-    /// take long if timestamps are out of order.
-    pub fn confirm_largest(&self) -> io::Result<()> {
+    /// Looks once at all batches after the last entry of the time index, because that may have lost its end. Entries
+    /// that were added since would hide such a loss, so `from_start` includes the earlier batches. This can take long.
+    pub fn confirm_largest(&self, from_start: bool) -> io::Result<()> {
         if self.state().is_largest_confirmed {
             return Ok(());
         }
         let known = self.largest()?;
-        let from = self.time_index.last()?.map_or(self.base_offset, |last| last.offset);
+        let last = self.time_index.last()?.filter(|_| !from_start);
+        let from = last.map_or(self.base_offset, |last| last.offset);
         let (found, _) = self.walk_for_largest(from, known)?;
         let mut state = self.state();
         state.is_largest_confirmed = true;

@@ -49,7 +49,10 @@ pub fn start(
     chores.spawn(critical_task::watch("the flushing of full segments", flushing));
     let cleaning = cleaning::run(
         hosting.clone(),
-        services.controller.quorum.clone(),
+        cleaning::CurrentMetadata {
+            quorum: services.controller.quorum.clone(),
+            published: services.metadata.published.clone(),
+        },
         config,
         services.process.clock.clone(),
         failed,

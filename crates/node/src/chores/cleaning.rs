@@ -6,19 +6,21 @@
 
 use crate::chores::housekeeping::tell_failed;
 use crate::chores::throttle::Throttle;
+use crate::quorum::observer::Published;
 use crate::quorum::replica::QuorumHandle;
 use crate::replication::hosting::Hosting;
-use ottla_base::clock::SharedClock;
+use ottla_base::clock::{SharedClock, Uptime};
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, Tasks, spawn_blocking};
-use ottla_disk::log::{Brake, CleanError, CleanerLimits, Dirty, FailedDir};
+use ottla_disk::log::{Brake, CleanError, Cleanable, CleanerLimits, Dirty, FailedDir};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 /// Upper limit for `log.cleaner.backoff.ms`. With a longer pause, changed settings would take effect too late.
@@ -29,6 +31,24 @@ const STOP_CHECK: Duration = Duration::from_millis(50);
 const TRANSACTIONS: &str = "__transaction_state-";
 /// Minimum read buffer. A smaller one would only make compaction slower.
 const LEAST_BUFFER: usize = 4096;
+/// How often the cleaners check whether the active controller has answered.
+const METADATA_CHECK: Duration = Duration::from_millis(200);
+
+/// Tells whether this broker's metadata is current.
+pub struct CurrentMetadata {
+    pub quorum: QuorumHandle,
+    pub published: Arc<Published>,
+}
+
+impl CurrentMetadata {
+    /// Waits until this broker has applied all metadata that was committed at this time.
+    async fn catch_up_with(&self, time: Uptime) {
+        while self.quorum.status().current_as_of <= Some(time) {
+            sleep(METADATA_CHECK).await;
+        }
+        self.published.wait_for(self.quorum.status().committed - 1).await;
+    }
+}
 
 /// State that all cleaner threads share.
 struct Cleaners<C> {
@@ -45,7 +65,7 @@ struct Cleaners<C> {
 /// Runs until `stop` changes. Log dirs that fail are sent to `failed`.
 pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
     hosting: Arc<Hosting>,
-    quorum: QuorumHandle,
+    metadata: CurrentMetadata,
     config: C,
     clock: SharedClock,
     failed: mpsc::Sender<FailedDir>,
@@ -59,14 +79,14 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
         began: Instant::now(),
         stop: stop.clone(),
     });
-    let mut busy = Tasks::new();
+    let (mut busy, mut cleanable) = (Tasks::new(), Arc::default());
+    let mut next_round = pin!(cleaners.confirm(&metadata, Duration::ZERO));
     loop {
         let config = (cleaners.config)();
         let most = usize::try_from(config.log_cleaner_threads()).unwrap_or(0);
         let most = if config.log_cleaner_enable() { most } else { 0 };
-        // A broker that is cut off from the controllers goes on fetching, but would not learn that compaction was turned off.
-        while busy.len() < most && (quorum.status().has_live_leader || !holds(Rule::PauseCompaction)) {
-            let Some(dirty) = cleaners.clone().next().await else {
+        while busy.len() < most {
+            let Some(dirty) = cleaners.clone().next(Arc::clone(&cleanable)).await else {
                 break;
             };
             let cleaners = cleaners.clone();
@@ -75,9 +95,11 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
         let pause = config.log_cleaner_backoff_ms().clamp(1, LONGEST_PAUSE_MS);
         let pause = Duration::from_millis(pause as u64);
         tokio::select! {
-            stopped = timeout(pause, stop.wait_for(|stopping| *stopping)) => if stopped.is_ok() {
-                break;
-            },
+            _ = stop.wait_for(|stopping| *stopping) => break,
+            confirmed = &mut next_round => {
+                cleanable = Arc::new(confirmed);
+                next_round.set(cleaners.confirm(&metadata, pause));
+            }
             Some(_) = busy.join_next() => {}
         }
         let dirs = cleaners.hosting.dirs.clone();
@@ -89,9 +111,20 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
 }
 
 impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
+    /// Waits for `pause`, and returns the records that may be compacted. A broker that is cut off from the controllers goes on fetching,
+    /// but would not learn that compaction was turned off. So it has to know all configs that are older than these records.
+    async fn confirm(&self, metadata: &CurrentMetadata, pause: Duration) -> Cleanable {
+        sleep(pause).await;
+        let cleanable = self.hosting.dirs.cleanable();
+        if holds(Rule::PauseCompaction) {
+            metadata.catch_up_with(self.clock.uptime()).await;
+        }
+        cleanable
+    }
+
     /// Reserves the dirtiest log for a cleaner; `None` if no log needs compaction.
-    async fn next(self: Arc<Self>) -> Option<Dirty> {
-        let found = spawn_blocking(move || self.hosting.dirs.grab_dirtiest(self.clock.now())).await;
+    async fn next(self: Arc<Self>, among: Arc<Cleanable>) -> Option<Dirty> {
+        let found = spawn_blocking(move || self.hosting.dirs.grab_dirtiest(&among, self.clock.now())).await;
         found.unwrap_or_default()
     }
 

@@ -108,7 +108,13 @@ impl Partition {
 
     /// Call this if the list of leader epochs says that a log diverges which ends with `epoch` at `end`. If this log has such a batch
     /// nevertheless, either the list or that header is damaged. The list is overruled only if it contradicts a neighbour, too.
-    pub(super) fn confirms_divergence(&self, log: &Log, epoch: LeaderEpoch, end: Offset) -> Result<bool, ErrorCode> {
+    pub(super) fn confirms_divergence(
+        &self,
+        log: &Log,
+        follower: Option<NodeId>,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<bool, ErrorCode> {
         let last = log.header_at(end.saturating_sub(1));
         let Some(last) = last.filter(|last| last.leader_epoch == epoch && last.next_offset() == end) else {
             return Ok(true);
@@ -121,7 +127,12 @@ impl Partition {
         if neighbours.into_iter().flatten().any(is_unlisted) {
             return Ok(false);
         }
-        Err(self.read_failed(ReadError::Corrupt, last.last_offset()))
+        let error = self.read_failed(ReadError::Corrupt, last.last_offset());
+        match (error, follower, &self.held().leader) {
+            // No other replica can take over. A follower that has copied this very batch has the right records, so it may join the ISR.
+            (ErrorCode::CorruptMessage, Some(id), Some(leader)) if leader.lock().has_served(id) => Ok(false),
+            _ => Err(error),
+        }
     }
 
     /// Whether a consumer's fetch repeats a recent one, and the committed records in `range` are damaged.
@@ -133,9 +144,12 @@ impl Partition {
             && self.finds_damage(log, offset, range)
     }
 
-    /// Whether the records in `range` are damaged, and another replica can take over. This reads them.
+    /// Whether the records in `range` are damaged, and another replica can take over. This reads them. A range that cannot be read
+    /// always counts, because it would break off the response for all its partitions.
     pub(super) fn finds_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
-        self.has_followers_in_sync() && may_take_long(|| is_unreadable(range) || is_damaged(log, offset, range.length))
+        may_take_long(|| {
+            is_unreadable(range) || (self.has_followers_in_sync() && is_damaged(log, offset, range.length))
+        })
     }
 
     /// Fails if a batch with these offsets is damaged, and another replica can take over.
@@ -232,7 +246,7 @@ fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
         log.latest_epoch().is_some_and(|latest| epoch > latest)
             || log
                 .epoch_at(header.base_offset)
-                .is_some_and(|known| epoch < known && epoch != -1)
+                .is_some_and(|known| epoch != known && epoch != -1)
     };
     // The read returns at least one complete batch. Among the latest batches it does not look at the header.
     let has_no_header = !bytes.is_empty() && batches(&bytes).next().is_none();
@@ -265,6 +279,21 @@ mod tests {
         (folder, Partition::new("t".into(), Uuid::ONE, 0, log, brokers))
     }
 
+    /// Appends batches of one record in leader epoch 3, and opens their file for writing.
+    fn fill(log: &Log, batches: Offset) -> std::fs::File {
+        for base_offset in 0..batches {
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset,
+                leader_epoch: 3,
+                ..BatchSpec::default()
+            });
+            batch.push(0, None, Some(b"value"), &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 3, 0).unwrap();
+        }
+        let path = log.path().join("00000000000000000000.log");
+        std::fs::File::options().write(true).open(path).unwrap()
+    }
+
     #[test]
     fn a_repeated_fetch_is_noticed_among_those_of_other_readers() {
         let fetched = LastFetched::new();
@@ -281,17 +310,8 @@ mod tests {
     fn a_wrong_checksum_is_found_anywhere_in_a_response() {
         let (_folder, partition) = partition();
         let log = partition.log();
-        for base_offset in 0..3 {
-            let mut batch = BatchBuilder::new(BatchSpec {
-                base_offset,
-                ..BatchSpec::default()
-            });
-            batch.push(0, None, Some(b"value"), &[]);
-            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
-        }
+        let file = fill(&log, 3);
         assert!(!is_damaged(&log, 0, 1_000));
-        let path = log.path().join("00000000000000000000.log");
-        let file = std::fs::File::options().write(true).open(path).unwrap();
         file.write_all_at(b"?", log.size() - 2).unwrap();
         assert!(is_damaged(&log, 0, 1_000));
         file.write_all_at(&vec![0; log.size() as usize], 0).unwrap();
@@ -302,14 +322,7 @@ mod tests {
     fn a_leader_epoch_that_is_too_low_or_too_high_is_damage() {
         let (_folder, partition) = partition();
         let log = partition.log();
-        let mut batch = BatchBuilder::new(BatchSpec {
-            leader_epoch: 3,
-            ..BatchSpec::default()
-        });
-        batch.push(0, None, Some(b"value"), &[]);
-        log.append_as_follower(&batch.finish(Compression::NONE), 3, 0).unwrap();
-        let path = log.path().join("00000000000000000000.log");
-        let file = std::fs::File::options().write(true).open(path).unwrap();
+        let file = fill(&log, 1);
         for epoch in [2, 3, 7] {
             file.write_all_at(&[epoch], 15).unwrap();
             assert_eq!(is_damaged(&log, 0, 1_000), epoch != 3, "{epoch}");
@@ -320,21 +333,11 @@ mod tests {
     fn one_header_does_not_overrule_the_list_of_epochs_but_two_do() {
         let (_folder, partition) = partition();
         let log = partition.log();
-        for base_offset in 0..2 {
-            let mut batch = BatchBuilder::new(BatchSpec {
-                base_offset,
-                leader_epoch: 3,
-                ..BatchSpec::default()
-            });
-            batch.push(0, None, Some(b"value"), &[]);
-            log.append_as_follower(&batch.finish(Compression::NONE), 3, 0).unwrap();
-        }
-        assert_eq!(partition.confirms_divergence(&log, 2, 1), Ok(true));
-        let path = log.path().join("00000000000000000000.log");
-        let file = std::fs::File::options().write(true).open(path).unwrap();
+        let file = fill(&log, 2);
+        assert_eq!(partition.confirms_divergence(&log, None, 2, 1), Ok(true));
         for (position, expected) in [(0, Err(ErrorCode::CorruptMessage)), (log.size() / 2, Ok(false))] {
             file.write_all_at(&[2], position + 15).unwrap();
-            assert_eq!(partition.confirms_divergence(&log, 2, 1), expected);
+            assert_eq!(partition.confirms_divergence(&log, None, 2, 1), expected);
         }
     }
 

@@ -37,6 +37,8 @@ pub(super) struct FollowerMemory {
     start_checked_in: AtomicI32,
     /// The leader epoch in which it has last checked that the fetched records continue its log without a gap.
     end_checked_in: AtomicI32,
+    /// The leader epoch in which it has removed its uncommitted records. All later ones come from that leader.
+    uncommitted_cut_in: AtomicI32,
     /// The leader epoch in which it has flushed its copy before joining the ISR.
     flushed_in: AtomicI32,
     /// Whether that flush has failed. Then it must not fetch from the end of its log before another one succeeds.
@@ -53,6 +55,7 @@ impl FollowerMemory {
             refusals: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
             end_checked_in: AtomicI32::new(-1),
+            uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
             owes_flush: AtomicBool::new(false),
             ahead_in: AtomicI32::new(-1),
@@ -219,6 +222,7 @@ impl Partition {
         }
         if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
             may_take_long(|| log.truncate_to_copy(log.high_watermark(), now))?;
+            self.as_follower.uncommitted_cut_in.store(epoch, Ordering::Relaxed);
             return Ok(true);
         }
         if self.must_copy_anew(held, fetched, now)? {
@@ -247,6 +251,7 @@ impl Partition {
             !fetched.records.is_empty() && self.as_follower.end_checked_in.swap(epoch, Ordering::Relaxed) != epoch;
         log.high_watermark() < end
             && !held.may_be_elected
+            && self.as_follower.uncommitted_cut_in.load(Ordering::Relaxed) != epoch
             && (is_behind || (is_first && fetched.gap_after(end).is_some()))
     }
 

@@ -479,8 +479,10 @@ impl Partition {
                 return question.ok_or(ErrorCode::NotLeaderOrFollower);
             }
             // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
+            // Neither must the high watermark go back because a damaged replica is copied again.
+            let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
             let held = self.held();
-            let is_behind = !held.is_in_isr && wanted.offset > held.log.end_offset();
+            let is_behind = !held.is_in_isr && (lacks_records || wanted.offset > held.log.end_offset());
             if !reading.any_replica || held.comparison.is_some() || is_behind {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
@@ -498,8 +500,9 @@ impl Partition {
             from = self.past_hole(&log, from);
             answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
         }
+        let follower_id = reading.follower.map(|follower| follower.id);
         if let Some(diverging) = divergence(&log, wanted)?
-            && self.confirms_divergence(&log, wanted.last_fetched_epoch, wanted.offset)?
+            && self.confirms_divergence(&log, follower_id, wanted.last_fetched_epoch, wanted.offset)?
         {
             answer.diverging_epoch = diverging;
             return Ok(answer);
@@ -507,12 +510,12 @@ impl Partition {
         let upto = offset_upto(&log, reading.upto);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
         let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
-        let is_stuck = |range| reading.follower.is_none() && self.is_stuck_at_damage(&log, wanted.offset, range);
-        // A follower that catches up would take a wrong offset for a gap. Those in the ISR fetch from the high watermark on.
-        let misleads = || {
-            reading.follower.is_some() && wanted.offset < log.high_watermark() && log.has_wrong_offset(wanted.offset)
+        let is_damaged = |range| match reading.follower {
+            // It would take a wrong base offset for a gap.
+            Some(_) => slice.has_wrong_offset(),
+            None => self.is_stuck_at_damage(&log, wanted.offset, range),
         };
-        if reading.reports && (slice.range.as_ref().is_some_and(is_stuck) || misleads()) {
+        if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
             return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
         }
         if reading.upto == Upto::LastStableOffset {
@@ -526,15 +529,15 @@ impl Partition {
             });
             answer.aborted_transactions = Some(told.collect());
         }
-        let is_held_back = reading.follower.is_some_and(|follower| self.is_held_back(follower.id));
+        let is_held_back = follower_id.is_some_and(|id| self.is_held_back(id));
         let range = slice.range.filter(|_| !is_held_back);
-        if let Some(follower) = reading.follower.filter(|_| reading.reports)
-            && self.follower_fetched(role.leader_epoch, &follower.fetching(wanted), end, range.is_some())?
-            && range
-                .as_ref()
-                .is_some_and(|range| self.finds_damage(&log, wanted.offset, range))
-        {
-            return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
+        if let Some(follower) = reading.follower.filter(|_| reading.reports) {
+            let fetch = follower.fetching(wanted);
+            let is_repeated = self.follower_fetched(role.leader_epoch, &fetch, end, range.is_some())?;
+            let is_damaged = |range| self.finds_damage(&log, wanted.offset, range);
+            if is_repeated && range.as_ref().is_some_and(is_damaged) {
+                return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
+            }
         }
         answer.records = Some(Records::Files(range.into_iter().collect()));
         Ok(answer)

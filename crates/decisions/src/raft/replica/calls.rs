@@ -28,6 +28,7 @@ pub struct Call {
     pub id: CallId,
     pub lane: Lane,
     pub to: Address,
+    pub sent_at: Uptime,
     pub until: Uptime,
 }
 
@@ -53,10 +54,16 @@ impl Calls {
         (!is_busy).then(|| backoff.map_or(Uptime(i64::MIN), |backoff| backoff.until))
     }
 
-    pub fn begin(&mut self, lane: Lane, to: Address, until: Uptime) -> CallId {
+    pub fn begin(&mut self, lane: Lane, to: Address, sent_at: Uptime, until: Uptime) -> CallId {
         self.last_id += 1;
         let id = CallId(self.last_id);
-        self.in_flight.push(Call { id, lane, to, until });
+        self.in_flight.push(Call {
+            id,
+            lane,
+            to,
+            sent_at,
+            until,
+        });
         id
     }
 

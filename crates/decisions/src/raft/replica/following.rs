@@ -27,8 +27,8 @@ use ottla_schema::fetch_snapshot_response::FetchSnapshotResponse;
 pub struct Following {
     /// The leader counts as alive until this time. `None` if it has not answered yet, or is known to be gone.
     pub trusted_until: Option<Uptime>,
-    /// Whether the log reached the leader's high watermark with the last fetch.
-    pub is_caught_up: bool,
+    /// When the last fetch was sent, if the log reached the leader's high watermark with it.
+    pub caught_up_as_of: Option<Uptime>,
     /// When the follower next checks its entry in the voter set. `None` if this leader needs no more reports.
     pub check_entry_at: Option<Uptime>,
     /// The leader has not answered, so the next fetch goes to another node, which may know a new leader.
@@ -42,7 +42,7 @@ impl Following {
     pub fn new(now: Uptime) -> Following {
         Following {
             trusted_until: None,
-            is_caught_up: false,
+            caught_up_as_of: None,
             check_entry_at: Some(now),
             ask_elsewhere: false,
             download: None,
@@ -136,7 +136,7 @@ impl Replica {
                 _ if answer.error_code != 0 => Err(ErrorCode::from_code(answer.error_code).name()),
                 Fetched::Diverging(leaders) => self.truncate(leaders)?,
                 Fetched::Snapshot(id) => self.begin_download(id)?,
-                Fetched::Records(records) => self.take_records(&records, answer.high_watermark),
+                Fetched::Records(records) => self.take_records(call, &records, answer.high_watermark),
             };
             self.conclude(call, taken);
         }
@@ -176,7 +176,7 @@ impl Replica {
         }
     }
 
-    fn take_records(&mut self, records: &Bytes, high_watermark: Offset) -> Result<(), Complaint> {
+    fn take_records(&mut self, call: &Call, records: &Bytes, high_watermark: Offset) -> Result<(), Complaint> {
         let batches = self
             .log
             .extend(records, self.election.epoch)
@@ -192,7 +192,7 @@ impl Replica {
         let end = self.log.end().offset;
         if let Role::Follower(following) = &mut self.role {
             following.download = None;
-            following.is_caught_up = (0..=end).contains(&high_watermark);
+            following.caught_up_as_of = (0..=end).contains(&high_watermark).then_some(call.sent_at);
         }
         if high_watermark >= 0 {
             self.first_told.get_or_insert(high_watermark);
@@ -226,7 +226,7 @@ impl Replica {
             return Err(Fatal::Snapshot { end, committed });
         }
         if let Role::Follower(following) = &mut self.role {
-            following.is_caught_up = false;
+            following.caught_up_as_of = None;
             following.download.take_if(|(begun, _)| *begun != id);
             following.download.get_or_insert((id, Vec::new()));
         }

@@ -17,7 +17,8 @@ impl Replica {
     pub(super) fn maintain_own_entry(&mut self) {
         // The voter set of a follower that is behind may be long out of date.
         let Role::Follower(following) = &self.role else { return };
-        let is_ready = self.settings.is_controller() && following.trusted_until.is_some() && following.is_caught_up;
+        let is_ready =
+            self.settings.is_controller() && following.trusted_until.is_some() && following.caught_up_as_of.is_some();
         let is_due = is_ready && following.check_entry_at.is_some_and(|at| self.timer.is_due(at));
         if !is_due || !self.may_call(Lane::OwnEntry) {
             return;

@@ -239,6 +239,14 @@ impl Replica {
             && self.log.voters_offset() < Some(self.committed)
     }
 
+    /// When a majority of the voters has last followed this leader. `own` is the time that counts for the leader itself.
+    pub(super) fn last_majority(&self, leading: &Leading, own: Uptime) -> Option<Uptime> {
+        self.voters().reached_by_majority(|voter| {
+            let follower = leading.followers.get(&voter.voter_id);
+            follower.map_or(own, |follower| follower.last_contact)
+        })
+    }
+
     /// A leader that cannot commit must make room for one that can, and its controller must stop answering.
     fn why_unable_to_lead(&mut self) -> Option<&'static str> {
         let Role::Leader(leading) = &self.role else { return None };
@@ -246,13 +254,7 @@ impl Replica {
             return None;
         }
         let (now, patience) = (self.now(), self.settings.check_quorum_ms().max(1));
-        let contact = |voter: &Voter| {
-            leading
-                .followers
-                .get(&voter.voter_id)
-                .map_or(now, |known| known.last_contact)
-        };
-        let last_majority = self.voters().reached_by_majority(contact)?;
+        let last_majority = self.last_majority(leading, now)?;
         if self.timer.is_due(last_majority + patience) {
             return Some("a majority of the voters has stopped fetching");
         }

@@ -222,11 +222,22 @@ impl Replica {
             epoch: self.election.epoch,
             leader: self.election.leader,
             has_live_leader: self.has_live_leader(),
+            current_as_of: self.current_as_of(),
             voted: self.election.voted,
             log_end: self.log.end(),
             committed: self.committed,
             first_told: self.first_told,
             kraft_version: self.kraft_version(),
+        }
+    }
+
+    fn current_as_of(&self) -> Option<Uptime> {
+        match &self.role {
+            Role::Follower(following) => following.caught_up_as_of,
+            Role::Leader(leading) => leading
+                .high_watermark
+                .and(self.last_majority(leading, Uptime(i64::MAX))),
+            _ => None,
         }
     }
 
@@ -326,7 +337,7 @@ impl Replica {
 
     fn call(&mut self, lane: Lane, to: Address, request: Request) {
         let until = self.now() + self.settings.request_timeout_ms.max(1);
-        let call = self.calls.begin(lane, to.clone(), until);
+        let call = self.calls.begin(lane, to.clone(), self.now(), until);
         self.outbox.speak(Action::Send { call, to, request });
     }
 

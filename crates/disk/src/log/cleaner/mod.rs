@@ -16,7 +16,7 @@ mod swap;
 mod transactions;
 
 pub(crate) use choice::Dirt;
-pub use picking::Dirty;
+pub use picking::{Cleanable, Dirty};
 pub use state::Cleaning;
 
 use crate::log::cleaner::choice::{Sizes, groups};

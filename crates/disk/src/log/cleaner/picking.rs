@@ -2,13 +2,13 @@
 
 use crate::log::cleaner::choice::{Dirt, LogFacts, SegmentFacts};
 use crate::log::cleaner::{Brake, CleanError, CleanReport, CleanerLimits};
-use crate::log::dirs::{Hosted, LogDirs};
+use crate::log::dirs::LogDirs;
 use crate::log::replica::Log;
 use crate::log::retention::latest_time;
 use crate::log::settings::LogSettings;
-use ottla_base::types::Timestamp;
+use ottla_base::types::{Offset, Timestamp};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The log to compact next. No other cleaner can select it until this value is dropped.
 pub struct Dirty {
@@ -46,17 +46,33 @@ impl Dirty {
     }
 }
 
+/// The compacted logs with their last stable offsets at one moment. Later records may have been written under configs that this
+/// broker does not know yet.
+#[derive(Default)]
+pub struct Cleanable(Vec<(Weak<Log>, Offset)>);
+
 impl LogDirs {
-    /// Selects the log with the highest dirty ratio, if any log is dirty enough.
-    pub fn grab_dirtiest(&self, now: Timestamp) -> Option<Dirty> {
+    pub fn cleanable(&self) -> Cleanable {
+        let logs = self.all().into_iter().map(|hosted| hosted.log);
+        let compacted = logs.filter(|log| log.settings().batches.compacted);
+        Cleanable(
+            compacted
+                .map(|log| (Arc::downgrade(&log), log.last_stable_offset()))
+                .collect(),
+        )
+    }
+
+    /// Selects the log with the highest dirty ratio, if any of these is dirty enough.
+    pub fn grab_dirtiest(&self, among: &Cleanable, now: Timestamp) -> Option<Dirty> {
         let logs = self.all();
         // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
         // another power failure would then leave the transactions open for good.
         let are_outcomes_needed = logs.iter().any(|hosted| hosted.log.holds_transactions());
         let must_wait = |log: &Log| log.holds_transactions() || (are_outcomes_needed && &**log.topic() == OUTCOMES);
         let mut dirtiest: Option<(f64, Dirty)> = None;
-        for hosted in logs.iter().filter(|hosted| !must_wait(&hosted.log)) {
-            let Some((ratio, dirty)) = grab(hosted, now) else {
+        for (log, end) in &among.0 {
+            let log = log.upgrade().filter(|log| !must_wait(log));
+            let Some((ratio, dirty)) = log.and_then(|log| grab(&log, *end, now)) else {
                 continue;
             };
             if dirtiest.as_ref().is_none_or(|(most, _)| ratio > *most) {
@@ -67,9 +83,8 @@ impl LogDirs {
     }
 }
 
-/// Reserves the log and returns it with its dirty ratio, if it is compacted and dirty enough.
-fn grab(hosted: &Hosted, now: Timestamp) -> Option<(f64, Dirty)> {
-    let log = &hosted.log;
+/// Reserves the log and returns it with its dirty ratio, if it is compacted and dirty enough below `end`.
+fn grab(log: &Arc<Log>, end: Offset, now: Timestamp) -> Option<(f64, Dirty)> {
     let settings = log.settings();
     if !settings.batches.compacted || log.usable().is_err() || !log.cleaning.grab(now) {
         return None;
@@ -79,7 +94,8 @@ fn grab(hosted: &Hosted, now: Timestamp) -> Option<(f64, Dirty)> {
         dirt: Dirt::default(),
     };
     // A log whose files cannot be read is skipped. Other code reports the error.
-    let facts = log.facts(&settings).ok()?;
+    let mut facts = log.facts(&settings).ok()?;
+    facts.stable = facts.stable.min(end);
     dirty.dirt = Dirt::of(&facts, now)?;
     let ratio = dirty.dirt.ratio();
     dirty

@@ -25,6 +25,13 @@ impl Opening<'_> {
         self.how.extent_at_stop.is_some_and(|had| end > had.end)
     }
 
+    /// Whether a gap before the last batch, which ends at `end`, may come from a flipped bit in its base offset. No checksum covers that,
+    /// and no later batch confirms it. In a compacted log, the gap is real if the log is known to have reached that far.
+    pub(super) fn doubts_last_gap(&self, end: Offset) -> bool {
+        let is_unconfirmed = self.how.lost_power() && end > self.how.recovery_point.max(self.how.high_watermark);
+        self.how.replicated && (!self.settings.batches.compacted || self.has_grown_to(end) || is_unconfirmed)
+    }
+
     /// Marks the log as doubtful, because records may be missing or damaged at these offsets.
     pub(super) fn doubt(&mut self, lost: Range<Offset>) -> io::Result<()> {
         self.may_have_holes |= self.how.replicated;
@@ -124,6 +131,15 @@ impl Opening<'_> {
             self.doubt(inventory.gap_at(missing))?;
         }
         Ok(())
+    }
+
+    /// Marks a replicated log as doubtful from a batch on whose header cannot be right. No records are missing.
+    pub(super) fn doubt_header(&mut self, offset: Option<Offset>) -> io::Result<()> {
+        let Some(offset) = offset.filter(|_| self.how.replicated) else {
+            return Ok(());
+        };
+        self.warn(format!("a batch header is damaged at or after offset {offset}"));
+        self.doubt(offset..offset)
     }
 
     /// Index of the first closed segment that ends earlier than it should.

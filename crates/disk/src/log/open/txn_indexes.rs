@@ -93,6 +93,8 @@ impl Opening<'_> {
             let (producers, _) = self.load_since(0, segments, segment.base_offset, snapshots)?;
             let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
             replay.walk(segment, 0, Offset::MAX)?;
+            // A power failure may bring back segments of deleted records, in any state.
+            self.doubt_header(replay.broken.filter(|base| *base >= self.how.log_start))?;
             segment.txn_index.rewrite(&replay.aborted)?;
             segment.txn_index.file.create()?;
             // These segments lie below the recovery point, so no later flush would cover the index.

@@ -14,7 +14,7 @@ use std::path::Path;
 
 const FIRST: &str = "00000000000000000000";
 
-fn flip(path: &Path, position: u64, bit: u8) {
+pub(super) fn flip(path: &Path, position: u64, bit: u8) {
     let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, position).unwrap();
@@ -708,4 +708,130 @@ fn a_flipped_bit_in_an_old_sequence_number_does_not_make_a_new_batch_a_duplicate
     flip(&world.path(&format!("{FIRST}.log")), 56, 4);
     world.reopen(true, known);
     assert!(!world.append(&produced(5, 0, 4)).unwrap().duplicate);
+}
+
+#[test]
+fn a_truncation_notices_a_flipped_bit_in_the_last_sequence_number_of_a_producer() {
+    let world = World::new();
+    world.append(&produced(5, 0, 0)).unwrap();
+    world.fill(3);
+    flip(&world.path(&format!("{FIRST}.log")), 56, 1);
+    world.log.truncate_to(3, NOW).unwrap();
+    assert_eq!(world.log.doubtful_from(), Some(0));
+}
+
+#[test]
+fn a_last_batch_with_an_unknown_leader_epoch_is_doubtful() {
+    for clean in [false, true] {
+        let mut world = World::new();
+        world.fill(3);
+        let last = world.log.size() / 3 * 2;
+        let mut known = if clean { world.stop() } else { world.known() };
+        (known.replicated, known.extent_at_stop) = (true, Some(world.log.current_extent()));
+        flip(&world.path(&format!("{FIRST}.log")), last + 15, 1);
+        world.reopen(clean, known);
+        assert_eq!(world.log.doubtful_from(), Some(2), "{clean}");
+    }
+}
+
+/// A killed replica with three segments of two batches each in leader epoch 3, and the size of a batch.
+fn three_segments_in_one_epoch() -> (World, Known, u64) {
+    let world = World::new();
+    for offset in 0..6 {
+        if offset % 2 == 0 {
+            world.log.roll(NOW).unwrap();
+        }
+        world.log.append(&batch(&[NOW], 10), &How::client(3), NOW).unwrap();
+    }
+    let (known, size) = (
+        Known {
+            replicated: true,
+            ..world.known()
+        },
+        world.log.size() / 6,
+    );
+    (world, known, size)
+}
+
+#[test]
+fn a_leader_epoch_that_goes_back_is_doubtful_and_removes_no_other_epochs() {
+    for recovery_point in [0, 2, 4] {
+        let (mut world, known, _) = three_segments_in_one_epoch();
+        flip(&world.path("00000000000000000002.log"), 15, 2);
+        std::fs::remove_file(world.path("leader-epoch-checkpoint")).unwrap();
+        world.reopen(
+            false,
+            Known {
+                recovery_point,
+                ..known
+            },
+        );
+        assert_eq!(
+            (world.log.doubtful_from(), world.log.epoch_at(0)),
+            (Some(1), Some(3)),
+            "{recovery_point}"
+        );
+    }
+}
+
+#[test]
+fn a_batch_with_offsets_of_the_next_segment_is_damaged() {
+    let (mut world, known, size) = three_segments_in_one_epoch();
+    flip(&world.path(&format!("{FIRST}.log")), size + 5, 1);
+    world.reopen(false, known);
+    assert_eq!((world.log.doubtful_from(), world.log.end_offset()), (Some(1), 6));
+}
+
+#[test]
+fn after_a_power_failure_a_gap_before_the_last_batch_of_a_compacted_log_is_doubtful() {
+    let (mut world, known, size) = three_segments_in_one_epoch();
+    world.settings.batches.compacted = true;
+    flip(&world.path("00000000000000000004.log"), size + 7, 2);
+    world.reopen(false, known);
+    assert_eq!(world.log.doubtful_from(), Some(5));
+}
+
+#[test]
+fn a_leader_epoch_that_is_listed_too_late_is_corrected() {
+    let (mut world, known, _) = three_segments_in_one_epoch();
+    world.stop();
+    std::fs::write(world.path("leader-epoch-checkpoint"), "0\n2\n2 0\n3 4\n").unwrap();
+    world.reopen(true, known);
+    assert_eq!(
+        (world.log.doubtful_from(), world.log.epoch_end_offset(2)),
+        (None, Some((2, 0)))
+    );
+}
+
+#[test]
+fn a_lowered_last_offset_does_not_let_readers_skip_records() {
+    let mut world = World::new();
+    world.append(&batch(&[NOW; 4], 10)).unwrap();
+    world.fill(2);
+    let known = world.stop();
+    world.reopen(true, known);
+    flip(&world.path(&format!("{FIRST}.log")), 26, 2);
+    assert!(matches!(world.log.read(2, 1_000, true, 6), Err(ReadError::Corrupt)));
+    assert_eq!(world.log.read(4, 1_000, true, 6).unwrap().first_offset, 4);
+}
+
+#[test]
+fn a_leader_epoch_that_is_listed_too_high_is_corrected() {
+    let (mut world, known, _) = three_segments_in_one_epoch();
+    world.stop();
+    std::fs::write(world.path("leader-epoch-checkpoint"), "0\n1\n7 0\n").unwrap();
+    world.reopen(true, known);
+    assert_eq!((world.log.doubtful_from(), world.log.latest_epoch()), (None, Some(3)));
+}
+
+#[test]
+fn the_first_batch_of_a_leader_epoch_is_doubtful_if_it_shows_the_previous_one() {
+    let (mut world, mut known, size) = three_segments_in_one_epoch();
+    for _ in 0..2 {
+        world.log.append(&batch(&[NOW], 10), &How::client(7), NOW).unwrap();
+    }
+    known.extent_at_stop = Some(world.log.current_extent());
+    flip(&world.path("00000000000000000004.log"), 2 * size + 15, 4);
+    world.reopen(false, known);
+    assert_eq!(world.log.doubtful_from(), Some(6));
 }

@@ -776,9 +776,10 @@ fn a_flipped_bit_in_the_base_offset_of_one_of_the_latest_batches_is_found() {
         .unwrap();
     let log = &stopped.world.log;
     let first = log.segment_start(COUNT - 1);
-    assert!(!log.has_wrong_offset(first));
+    let slice = log.read(first, 1, true, COUNT).unwrap();
+    assert!(!slice.has_wrong_offset());
     file.write_all_at(&[1], 5).unwrap();
-    assert!(log.has_wrong_offset(first));
+    assert!(slice.has_wrong_offset());
 }
 
 #[test]

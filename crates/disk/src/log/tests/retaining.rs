@@ -199,16 +199,24 @@ fn uncommitted_records_do_not_count_towards_the_size_limit() {
 
 #[test]
 fn a_shortened_time_index_does_not_let_fresh_records_expire() {
-    let mut world = World::with(|settings| (settings.index_interval_bytes, settings.retention_ms) = (1, 5_000));
-    for age in [9_000, 8_000, 0, 9_000, 7_000] {
-        world.append(&batch(&[NOW - age], 100)).unwrap();
+    for is_active in [false, true] {
+        let mut world = World::with(|settings| (settings.index_interval_bytes, settings.retention_ms) = (1, 5_000));
+        for age in [9_000, 8_000, 0, 9_000, 7_000] {
+            world.append(&batch(&[NOW - age], 100)).unwrap();
+        }
+        if !is_active {
+            world.log.roll(NOW).unwrap();
+        }
+        let known = world.stop();
+        let path = world.path("00000000000000000000.timeindex");
+        std::fs::write(&path, &std::fs::read(&path).unwrap()[..12]).unwrap();
+        world.reopen(true, known);
+        if is_active {
+            world.append(&batch(&[NOW - 6_000], 100)).unwrap();
+            world.log.roll(NOW).unwrap();
+        }
+        assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+        let modified = world.log.segments()[0].modified().unwrap();
+        assert_eq!(world.log.apply_retention(modified + 5_001).unwrap(), 1);
     }
-    world.log.roll(NOW).unwrap();
-    let known = world.stop();
-    let path = world.path("00000000000000000000.timeindex");
-    std::fs::write(&path, &std::fs::read(&path).unwrap()[..12]).unwrap();
-    world.reopen(true, known);
-    assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
-    let modified = world.log.segments()[0].modified().unwrap();
-    assert_eq!(world.log.apply_retention(modified + 5_001).unwrap(), 1);
 }

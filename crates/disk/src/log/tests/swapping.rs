@@ -158,7 +158,7 @@ fn written(broker: &Broker, dir: &str, partition: PartitionId) -> Option<Offset>
 
 fn clean_all(broker: &Broker) -> Vec<String> {
     let mut names = Vec::new();
-    while let Some(dirty) = broker.dirs.grab_dirtiest(NOW) {
+    while let Some(dirty) = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW) {
         names.push(dirty.name().to_string());
         let _ = dirty.clean(&LIMITS, &Free, NOW);
     }
@@ -171,10 +171,13 @@ fn the_dirtiest_log_is_compacted_first_and_never_twice_at_the_same_time() {
     let broker = tables();
     let half_clean = broker.dirs.get("t", 0).unwrap();
     half_clean.set_cleaned_to(Some(10));
-    let first = broker.dirs.grab_dirtiest(NOW).unwrap();
-    let second = broker.dirs.grab_dirtiest(NOW).unwrap();
+    let first = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
+    let second = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
     assert_eq!((&**first.name(), &**second.name()), ("t-1", "t-0"));
-    assert!(broker.dirs.grab_dirtiest(NOW).is_none(), "both are being cleaned");
+    assert!(
+        broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).is_none(),
+        "both are being cleaned"
+    );
     drop((first, second));
     assert_eq!(clean_all(&broker), ["t-1", "t-0"]);
     assert!(clean_all(&broker).is_empty());
@@ -204,7 +207,7 @@ fn a_log_that_cannot_be_cleaned_does_not_hold_up_the_others() {
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     broker.dirs.get("t", 1).unwrap().set_cleaned_to(Some(10));
-    let damaged = broker.dirs.grab_dirtiest(NOW).unwrap();
+    let damaged = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
     assert!(matches!(
         damaged.clean(&LIMITS, &Free, NOW),
         Err(CleanError::Damaged { .. })
@@ -264,12 +267,12 @@ fn a_log_is_not_compacted_while_it_moves_to_another_log_dir() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.set_cleaned_to(Some(0));
     let names = |broker: &Broker| {
-        let dirty: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(NOW)).collect();
+        let dirty: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW)).collect();
         let mut names: Vec<String> = dirty.iter().map(|dirty| dirty.name().to_string()).collect();
         names.sort();
         names
     };
-    let begun: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(NOW)).collect();
+    let begun: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW)).collect();
     let before = log.segments().len();
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     for dirty in &begun {
@@ -287,4 +290,16 @@ fn a_log_is_not_compacted_while_it_moves_to_another_log_dir() {
     let dir = broker.dirs.hosted("t", 1).unwrap().dir;
     broker.dirs.fail(&dir);
     assert_eq!(names(&broker), ["t-0"], "the copy went with its dir");
+}
+
+#[test]
+fn a_move_to_another_log_dir_fails_at_a_wrong_base_offset() {
+    let broker = tables();
+    let log = broker.dirs.get("t", 0).unwrap();
+    log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+    log.advance_high_watermark(21);
+    super::damage::flip(&log.path().join("00000000000000000020.log"), 7, 1);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    let moving = broker.dirs.moves().remove(0);
+    assert!((0..10).any(|_| broker.dirs.copy_some(&moving, 1 << 20, NOW).is_err()));
 }
