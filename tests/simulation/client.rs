@@ -47,13 +47,17 @@ impl Client {
         }
     }
 
+    pub async fn connect(&mut self, node: i32) -> io::Result<Connection> {
+        let address = Address {
+            host: format!("10.0.0.{node}"),
+            port: self.port.into(),
+        };
+        Connection::open(&address, &Security::None, &self.id, PATIENCE).await
+    }
+
     pub async fn ask<Q: Message, A: Message>(&mut self, node: i32, request: &Q, version: i16) -> io::Result<A> {
         if !self.connections.contains_key(&node) {
-            let address = Address {
-                host: format!("10.0.0.{node}"),
-                port: self.port.into(),
-            };
-            let opened = Connection::open(&address, &Security::None, &self.id, PATIENCE).await?;
+            let opened = self.connect(node).await?;
             self.connections.insert(node, opened);
         }
         let connection = self.connections.get_mut(&node).ok_or(io::ErrorKind::NotConnected)?;

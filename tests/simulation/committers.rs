@@ -85,23 +85,27 @@ impl Committer {
 
     async fn commit(&self, client: &mut Client, offset: i64) -> bool {
         let coordinator = client.coordinator(&self.group, GROUP).await;
-        let request = OffsetCommitRequest {
-            group_id: self.group.as_str().into(),
-            topics: vec![OffsetCommitRequestTopic {
-                name: NUMBERS.name.into(),
-                partitions: vec![OffsetCommitRequestPartition {
-                    committed_offset: offset,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let request = commit_request(&self.group, offset);
         let answer: Result<OffsetCommitResponse, _> = client.ask(coordinator, &request, 8).await;
         let code = answer
             .ok()
             .and_then(|answer| Some(answer.topics.first()?.partitions.first()?.error_code));
         code == Some(0)
+    }
+}
+
+pub fn commit_request(group: &str, offset: i64) -> OffsetCommitRequest {
+    OffsetCommitRequest {
+        group_id: group.into(),
+        topics: vec![OffsetCommitRequestTopic {
+            name: NUMBERS.name.into(),
+            partitions: vec![OffsetCommitRequestPartition {
+                committed_offset: offset,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
     }
 }
 

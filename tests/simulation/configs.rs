@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::history::History;
-use crate::topics::{LATEST, PARTS};
+use crate::topics::{LATEST, NUMBERS, PARTS};
 use ottla_base::system::simulated::chance;
 use ottla_schema::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -20,6 +20,11 @@ pub const GROUP: i8 = 32;
 
 /// Sets one config, and retries until the cluster has accepted it.
 pub async fn set_config(resource_type: i8, resource_name: &str, name: &str, value: &str) {
+    set_config_at(None, resource_type, resource_name, name, value).await;
+}
+
+/// Like `set_config`, through one broker if that is given.
+pub async fn set_config_at(broker: Option<i32>, resource_type: i8, resource_name: &str, name: &str, value: &str) {
     let mut client = Client::new("admin", "");
     let config = AlterableConfig {
         name: name.into(),
@@ -35,7 +40,8 @@ pub async fn set_config(resource_type: i8, resource_name: &str, name: &str, valu
         ..Default::default()
     };
     loop {
-        let answer: Result<IncrementalAlterConfigsResponse, _> = client.ask(Client::anybody(), &request, 1).await;
+        let broker = broker.unwrap_or_else(Client::anybody);
+        let answer: Result<IncrementalAlterConfigsResponse, _> = client.ask(broker, &request, 1).await;
         if answer.is_ok_and(|answer| answer.responses.iter().all(|resource| resource.error_code == 0)) {
             return;
         }
@@ -54,5 +60,16 @@ pub async fn keep_switching_compaction(history: Arc<History>, stop: watch::Recei
             set_config(TOPIC, topic.name, "cleanup.policy", policy).await;
         }
         history.note(format_args!("cleanup.policy is now {policy}"));
+    }
+}
+
+/// Raises `min.insync.replicas` and lowers it again, so that leaders and the controller disagree about it for a while.
+pub async fn keep_switching_min_isr(history: Arc<History>, stop: watch::Receiver<bool>) {
+    while !*stop.borrow() {
+        for count in ["3", "2"] {
+            sleep(Duration::from_millis(chance::below(6_000))).await;
+            set_config(TOPIC, NUMBERS.name, "min.insync.replicas", count).await;
+            history.note(format_args!("min.insync.replicas is now {count}"));
+        }
     }
 }

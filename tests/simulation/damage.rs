@@ -178,7 +178,7 @@ impl Damage {
                 Damage::FlippedBit if is_log => flip_bit(&file)?,
                 Damage::FlippedOffset if file.ends_with(FIRST_SEGMENT) => flip_in_last_batch(&file, 5)?,
                 Damage::FlippedEpoch if file.ends_with(FIRST_SEGMENT) => flip_in_last_batch(&file, 14)?,
-                Damage::FlippedTxnIndex if file.extension() == Some("txnindex".as_ref()) => flip_at(&file, 5)?,
+                Damage::FlippedTxnIndex if file.extension() == Some("txnindex".as_ref()) => flip_bits_at(&file, 5, 2)?,
                 Damage::NoTopicIds if file.ends_with("partition.metadata") => fs::remove_file(file)?,
                 Damage::MissingFiles if file_is_hit => fs::remove_file(file)?,
                 Damage::EmptyFiles if file_is_hit => cut(&file, 0)?,
@@ -317,15 +317,16 @@ fn lose_page(file: &Path) -> io::Result<()> {
 
 pub fn flip_bit(file: &Path) -> io::Result<()> {
     // In the timestamp. The checksum covers it, and even a batch without records has one.
-    flip_at(file, 34)
+    flip_bits_at(file, 34, 2)
 }
 
-fn flip_at(file: &Path, position: usize) -> io::Result<()> {
-    let mut bytes = fs::read(file)?;
-    if let Some(byte) = bytes.get_mut(position) {
-        *byte ^= 2;
+/// Does nothing if the file is too short.
+pub fn flip_bits_at(file: &Path, position: usize, mask: u8) -> io::Result<()> {
+    let (open, mut byte) = (fs::File::options().read(true).write(true).open(file)?, [0]);
+    if open.read_at(&mut byte, position as u64)? == 1 {
+        open.write_all_at(&[byte[0] ^ mask], position as u64)?;
     }
-    fs::write(file, bytes)
+    Ok(())
 }
 
 /// Adds 2^20 to the base offset of the second batch.
@@ -353,7 +354,7 @@ fn cut(file: &Path, length: u64) -> io::Result<()> {
     fs::OpenOptions::new().write(true).open(file)?.set_len(length)
 }
 
-fn sorted(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn sorted(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path()));
     let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
     paths.sort();
@@ -361,7 +362,7 @@ fn sorted(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Folders of all partitions except the metadata log.
-fn partitions_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn partitions_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let is_partition = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let number = name.rsplit_once('-').map(|(_, number)| number.parse::<u32>().is_ok());

@@ -5,6 +5,7 @@ use crate::cluster::{Cluster, brokers, is_alone, nodes};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
 use crate::damage::{Damage, take_copy};
+use crate::flips::keep_flipping;
 use crate::history::History;
 use crate::log_dirs;
 use crate::movers::Mover;
@@ -74,6 +75,16 @@ const KINDS_OF_QUORUM: [Kind; 10] = [
     Kind::RivalCandidate,
 ];
 
+/// The kinds for `Focus::Flips`. They cause elections, truncations and starts, but no other damage to flushed files.
+const KINDS_BESIDE_FLIPS: [Kind; 6] = [
+    Kind::Death,
+    Kind::DeathWithinAChange,
+    Kind::PowerFailure,
+    Kind::CleanStop,
+    Kind::Standstill,
+    Kind::Cut,
+];
+
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
 fn some_kinds() -> Vec<Kind> {
@@ -85,6 +96,7 @@ fn some_kinds() -> Vec<Kind> {
     let voters = Voters::of_this_run();
     let all: &[Kind] = match Focus::of_this_run() {
         Focus::Partitions => &KINDS,
+        Focus::Flips => &KINDS_BESIDE_FLIPS,
         Focus::Quorum => &KINDS_OF_QUORUM,
     };
     let possible = all
@@ -135,6 +147,13 @@ impl Faults {
         let own = hosts::current().expect("the host of the clients");
         let kinds = some_kinds();
         this.history.fault(format_args!("what goes wrong: {kinds:?}"));
+        if Focus::of_this_run() == Focus::Flips {
+            let this = this.clone();
+            under_way.spawn(own.own(async move {
+                let flipped = keep_flipping(this.weak, time, &this.history).await;
+                flipped.expect("the files of a broker");
+            }));
+        }
         while Instant::now() < until {
             sleep(up_to(4_000)).await;
             let this = this.clone();
@@ -145,6 +164,21 @@ impl Faults {
             done.expect("a fault that does its work");
         }
         net::mend_all();
+        if this.history.flips_in().is_some() {
+            this.replace_lone_leader().await;
+        }
+    }
+
+    /// A leader stays alone in the ISR if a batch is damaged that no other replica has. An administrator has to stop it for a while.
+    async fn replace_lone_leader(&self) {
+        let others = || timeout(Duration::from_secs(15), others_in_sync(self.weak, self.history.clone()));
+        if others().await.is_err() {
+            self.history.fault(format_args!("an administrator stops {}", self.weak));
+            self.cluster.stop(self.weak).await;
+            // The final checks report it if this has not helped.
+            let _ = others().await;
+            self.cluster.start(self.weak);
+        }
     }
 
     async fn one(&self, kind: Kind) {

@@ -1,7 +1,9 @@
 //! Records what happened in a run, and checks it for violations.
 
 use crate::topics::{Keeping, Partition};
+use ottla_base::record::header::BatchHeader;
 use ottla_base::system::Instant;
+use ottla_base::system::simulated::hosts::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::hash::Hasher;
@@ -32,6 +34,10 @@ struct State {
     /// Partitions of a single node whose first segment was not flushed yet when the power failed.
     may_begin_later: BTreeSet<Partition>,
     expects_wrong_checksums: bool,
+    /// The broker in whose files any bit may flip.
+    flips_in: Option<HostId>,
+    /// The checksum and the wrong base offset of each batch whose base offset was changed.
+    flipped_offsets: BTreeSet<(u32, i64)>,
     wrong: Vec<String>,
     /// Faults of this run, printed if it fails.
     faults: Vec<String>,
@@ -156,6 +162,25 @@ impl History {
     /// Call this after damage that no start notices. A broker finds it only when a reader asks for the same batch again.
     pub fn expect_wrong_checksums(&self) {
         self.lock().expects_wrong_checksums = true;
+    }
+
+    pub fn expect_flips_in(&self, node: HostId) {
+        self.expect_wrong_checksums();
+        self.lock().flips_in = Some(node);
+    }
+
+    pub fn flips_in(&self) -> Option<HostId> {
+        self.lock().flips_in
+    }
+
+    /// No checksum covers the base offset, and brokers send files without reading them. So a real consumer can get such a batch at the wrong
+    /// offset. The simulated ones fetch it again, and so they hang if the damage spreads or is never repaired.
+    pub fn note_flipped_offset(&self, checksum: u32, wrong: i64) {
+        self.lock().flipped_offsets.insert((checksum, wrong));
+    }
+
+    pub fn has_flipped_offset(&self, header: &BatchHeader) -> bool {
+        self.lock().flipped_offsets.contains(&(header.crc, header.base_offset))
     }
 
     pub fn wrong_checksum(&self, offset: i64) {

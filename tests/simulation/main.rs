@@ -5,6 +5,7 @@
 //!     cargo test --features simulation --test simulation -- --seed 7         # one seed, with all its events
 //!     cargo test --features simulation --test simulation -- --from 1000 --seeds 5000
 //!     cargo test --features simulation --test simulation -- --quorum         # longer seeds, with faults of controllers
+//!     cargo test --features simulation --test simulation -- --flips          # bits flip in the files of one broker
 //!     cargo test --features simulation --test simulation -- --break-rules    # checks that the checker notices errors
 //!
 //! `scripts/simulate` runs for hours. Each seed runs in its own process, so that no state is left over from another
@@ -19,6 +20,7 @@ mod configs;
 mod controllers;
 mod damage;
 mod faults;
+mod flips;
 mod history;
 mod late;
 mod log_dirs;
@@ -50,6 +52,8 @@ fn main() -> ExitCode {
     let has = |name: &str| arguments.iter().any(|argument| argument == name);
     let focus = if has("--quorum") {
         Focus::Quorum
+    } else if has("--flips") {
+        Focus::Flips
     } else {
         Focus::Partitions
     };

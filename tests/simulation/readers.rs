@@ -118,9 +118,9 @@ fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, Str
     let (mut aborted, mut open) = (aborted.into_iter().peekable(), BTreeSet::new());
     let (mut found, mut next) = (Vec::new(), from);
     for batch in batches(bytes) {
-        if !batch.is_intact() {
+        if !batch.is_intact() || history.has_flipped_offset(&batch.header) {
             history.wrong_checksum(batch.header.base_offset);
-            return (found, next);
+            break;
         }
         if batch.header.last_offset() < next {
             let at = batch.header.base_offset;

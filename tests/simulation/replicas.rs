@@ -117,7 +117,7 @@ impl Transactions {
     }
 }
 
-fn base_offset(log: &Path) -> i64 {
+pub fn base_offset(log: &Path) -> i64 {
     let name = log.file_stem().unwrap_or_default().to_string_lossy();
     name.parse().unwrap_or(0)
 }
@@ -199,7 +199,8 @@ fn replica(node: HostId, folder: &str) -> Result<Content, String> {
 /// Compares the folder `topic-n` of all brokers.
 pub fn compare(folder: &str, is_compacted: bool, history: &History) {
     let mut contents = Vec::new();
-    for node in brokers() {
+    // A flipped bit stays until something reads it. What that broker serves has been checked while it led.
+    for node in brokers().iter().filter(|node| history.flips_in() != Some(**node)) {
         match replica(*node, folder) {
             Ok(content) => contents.push((node, content)),
             Err(why) => history.wrong(format_args!("{folder} of {node} cannot be read: {why}")),

@@ -4,7 +4,7 @@ use crate::admins::Admin;
 use crate::again::Recreator;
 use crate::cluster::{CLIENTS, Cluster, Shape, brokers, is_alone, losses, nodes};
 use crate::committers::Committer;
-use crate::configs::keep_switching_compaction;
+use crate::configs::{keep_switching_compaction, keep_switching_min_isr};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
 use crate::faults::Faults;
@@ -16,7 +16,7 @@ use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
-use crate::stories::{FULL_STOP, Layout, OUTAGE, Story};
+use crate::stories::{CLUSTER, FULL_STOP, Layout, OUTAGE, Story};
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
@@ -49,6 +49,8 @@ pub enum Focus {
     Partitions,
     /// Three or five controllers, which most faults hit. There are few clients, so that virtual time passes faster.
     Quorum,
+    /// The same clients as for `Partitions`, while single bits flip in the files of one broker.
+    Flips,
 }
 
 impl Focus {
@@ -64,7 +66,7 @@ impl Focus {
     /// How long faults happen. Afterwards the cluster is healthy while it is checked.
     fn time_of_faults(self) -> Duration {
         match self {
-            Focus::Partitions => Duration::from_secs(45),
+            Focus::Partitions | Focus::Flips => Duration::from_secs(45),
             Focus::Quorum => Duration::from_secs(180),
         }
     }
@@ -72,7 +74,7 @@ impl Focus {
     /// A random pause of work that is not about the quorum.
     pub fn pause_up_to(self, longest_ms: u64) -> Duration {
         Duration::from_millis(match self {
-            Focus::Partitions => chance::below(longest_ms),
+            Focus::Partitions | Focus::Flips => chance::below(longest_ms),
             Focus::Quorum => chance::below(10 * longest_ms),
         })
     }
@@ -165,6 +167,9 @@ fn story_of(seed: u64) -> Option<&'static Story> {
 }
 
 fn layout_of(seed: u64) -> Layout {
+    if Focus::of_this_run() == Focus::Flips {
+        return CLUSTER;
+    }
     if Focus::of_this_run() == Focus::Quorum {
         return Layout {
             shape: Shape::Cluster,
@@ -225,12 +230,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     }
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
-    if seed % 11 >= 7 && Focus::of_this_run() == Focus::Partitions {
-        clients.add(
-            "policy".into(),
-            keep_switching_compaction(history.clone(), stopping.clone()),
-        );
-    }
+    clients.change_configs(seed, &history, &stopping);
     let (leave, leaving) = watch::channel(false);
     let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
     // Runs on the clients' host, so that it survives faults until it is aborted.
@@ -316,7 +316,7 @@ impl Clients {
         };
         let own = hosts::current().expect("the host of the clients");
         let most = match Focus::of_this_run() {
-            Focus::Partitions => usize::MAX,
+            Focus::Partitions | Focus::Flips => usize::MAX,
             Focus::Quorum => 1,
         };
         for number in (0..TRANSACTIONAL).take(most) {
@@ -337,7 +337,7 @@ impl Clients {
             };
             clients.add(writer.name.clone(), writer.run(stopping.clone()));
         }
-        if Focus::of_this_run() == Focus::Partitions {
+        if Focus::of_this_run() != Focus::Quorum {
             let writer = Writer {
                 name: "hasty".into(),
                 partition: NUMBERS.partition(1),
@@ -373,6 +373,17 @@ impl Clients {
             clients.add("mover".into(), Mover::new(history.clone()).run(stopping.clone()));
         }
         clients
+    }
+
+    /// In some seeds, an administrator keeps changing a config.
+    fn change_configs(&mut self, seed: u64, history: &Arc<History>, stopping: &watch::Receiver<bool>) {
+        let (history, stopping) = (history.clone(), stopping.clone());
+        match seed % 11 {
+            _ if Focus::of_this_run() == Focus::Quorum => {}
+            4..7 => self.add("min ISR".into(), keep_switching_min_isr(history, stopping)),
+            7.. => self.add("policy".into(), keep_switching_compaction(history, stopping)),
+            _ => {}
+        }
     }
 
     /// Starts two share consumers for each partition of the group. Its member stays until `leaving` changes.

@@ -79,7 +79,11 @@ pub enum Extent {
 }
 
 fn focus_option() -> Option<&'static str> {
-    (Focus::of_this_run() == Focus::Quorum).then_some("--quorum")
+    match Focus::of_this_run() {
+        Focus::Partitions => None,
+        Focus::Quorum => Some("--quorum"),
+        Focus::Flips => Some("--flips"),
+    }
 }
 
 /// Runs one seed and returns its output, as an error if it failed.
@@ -201,7 +205,7 @@ fn break_rules_of_stories() -> usize {
 /// Tests the checker itself: with each rule switched off, some seed or story must fail.
 pub fn break_rules(from: u64) -> ExitCode {
     let (rules, most_seeds, mut unnoticed): (&[&str], _, _) = match Focus::of_this_run() {
-        Focus::Partitions => (&RULES, 400, break_rules_of_stories()),
+        Focus::Partitions | Focus::Flips => (&RULES, 400, break_rules_of_stories()),
         Focus::Quorum => (&RULES_OF_QUORUM, 100, 0),
     };
     for rule in rules {

@@ -9,7 +9,7 @@ use crate::damage::{
 };
 use crate::queues::{self, Queue};
 use crate::readers::{earliest, read_all, read_past_damage};
-use crate::replicas::end_of;
+use crate::replicas::{compare, end_of};
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
@@ -81,6 +81,12 @@ pub const ALL: &[Story] = &[
     }),
     story("uncommitted-end-has-old-epoch", CLUSTER, |stage| {
         Box::pin(uncommitted_end_is_damaged(stage, clear_last_epoch))
+    }),
+    story("late-follower-meets-wrong-offset", CLUSTER, |stage| {
+        Box::pin(late_follower_meets_wrong_offset(stage))
+    }),
+    story("compacted-copy-meets-damage", CLUSTER, |stage| {
+        Box::pin(compacted_copy_meets_damage(stage))
     }),
     story("repaired-log-stays-trusted", CLUSTER, |stage| {
         Box::pin(repaired_log_stays_trusted(stage))
@@ -253,6 +259,46 @@ async fn uncommitted_end_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<
     net::mend_all();
     stage.write(partition, 3).await;
     stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// The base offset of the leader's uncommitted batch is too high. A follower outside the ISR fetches it first.
+async fn late_follower_meets_wrong_offset(stage: &Stage) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    stage.let_lead(3).await;
+    stage.write(partition, 3).await;
+    stage.cluster.stop(1).await;
+    stage.write(partition, 3).await;
+    net::cut(2, 3);
+    net::cut(1, 2);
+    sleep(Duration::from_millis(600)).await;
+    stage.writer(partition).write_hastily(&[1]).await;
+    damage(stage, (3, partition), 0, |file| flip_in_last_batch(file, 5));
+    stage.cluster.start(1);
+    sleep(Duration::from_millis(1_500)).await;
+    if end_of(1, &partition.to_string()) > Some(1_000) {
+        stage.history.wrong("the follower has copied a wrong offset");
+    }
+    net::mend_all();
+    stage.write(partition, 3).await;
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+    compare(&partition.to_string(), false, &stage.history);
+}
+
+/// A follower copies a compacted log of an earlier leader epoch. A response has intact batches and then a damaged one.
+async fn compacted_copy_meets_damage(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    stage.let_lead(2).await;
+    stage.cluster.stop(1).await;
+    stage.write_sized(partition, 3, 500, PATIENCE).await;
+    stage.cluster.stop(2).await;
+    stage.cluster.start(2);
+    stage.write_sized(partition, 1, 500, PATIENCE).await;
+    damage(stage, (3, partition), 0, |file| flip_in_last_batch(file, 100));
+    stage.cluster.start(1);
+    stage.let_lead(1).await;
     stage.judge(partition).await;
 }
 

@@ -5,6 +5,7 @@ mod controllers;
 mod coordinators;
 mod full_stop;
 mod holes;
+mod late_requests;
 mod outage;
 mod outdated_configs;
 mod partitions;
@@ -44,7 +45,7 @@ pub struct Layout {
     pub voters: Voters,
 }
 
-const CLUSTER: Layout = Layout {
+pub const CLUSTER: Layout = Layout {
     shape: Shape::Cluster,
     log_dirs: 1,
     voters: Voters::One,
@@ -76,6 +77,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
     [
         partitions::ALL,
         holes::ALL,
+        late_requests::ALL,
         outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,

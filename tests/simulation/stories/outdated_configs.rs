@@ -1,7 +1,7 @@
-//! Stories about a follower that reaches its leader but no controller, and so misses a change of its topic's configs.
+//! Stories about a broker that reaches the others but no controller, and so misses a change of its topic's configs.
 
 use crate::cluster::CONTROLLER;
-use crate::configs::{TOPIC, set_config};
+use crate::configs::{TOPIC, set_config, set_config_at};
 use crate::readers::read_all;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LATEST, NUMBERS};
@@ -15,6 +15,9 @@ pub const ALL: &[Story] = &[
     }),
     story("follower-has-outdated-policy", CLUSTER, |stage| {
         Box::pin(follower_has_outdated_policy(stage))
+    }),
+    story("leader-has-outdated-min-isr", CLUSTER, |stage| {
+        Box::pin(leader_has_outdated_min_isr(stage))
     }),
 ];
 
@@ -39,8 +42,9 @@ async fn follower_has_outdated_policy(stage: &Stage) {
     let partition = LATEST.partition(0);
     stage.let_lead(1).await;
     net::cut(3, CONTROLLER);
-    set_config(TOPIC, LATEST.name, "cleanup.policy", "delete").await;
-    sleep(Duration::from_secs(3)).await;
+    // This answers its last fetch of metadata.
+    set_config_at(Some(1), TOPIC, LATEST.name, "retention.bytes", "-1").await;
+    set_config_at(Some(1), TOPIC, LATEST.name, "cleanup.policy", "delete").await;
     stage.write_sized(partition, 60, 1_000, PATIENCE).await;
     sleep(Duration::from_secs(10)).await;
     net::mend_all();
@@ -48,5 +52,28 @@ async fn follower_has_outdated_policy(stage: &Stage) {
     let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
     if !read.is_ok_and(|all| all.len() == 60) {
         stage.history.wrong("records were compacted after that was turned off");
+    }
+}
+
+/// The leader learns at once that `min.insync.replicas` was raised and that its follower has stopped. That one is eligible, so
+/// the leader must commit nothing alone.
+async fn leader_has_outdated_min_isr(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(3).await;
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    stage.cluster.stop(1).await;
+    net::cut(3, CONTROLLER);
+    // This answers the leader's last fetch of metadata.
+    set_config_at(Some(2), TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
+    set_config_at(Some(2), TOPIC, NUMBERS.name, "min.insync.replicas", "2").await;
+    stage.cluster.stop(2).await;
+    stage.writer(partition).write_hastily(&[1]).await;
+    net::mend_all();
+    sleep(Duration::from_secs(1)).await;
+    let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+    if !read.is_ok_and(|all| all.is_empty()) {
+        stage
+            .history
+            .wrong("a record is committed that an eligible replica lacks");
     }
 }

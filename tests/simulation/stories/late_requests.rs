@@ -1,0 +1,82 @@
+//! Stories about requests that take effect after their client has moved on.
+
+use crate::client::{Client, GROUP};
+use crate::cluster::CONTROLLER;
+use crate::committers::{commit_request, committed};
+use crate::configs::{TOPIC, set_config_at};
+use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
+use crate::topics::{ALL as TOPICS, NUMBERS};
+use ottla_base::system::simulated::net;
+use ottla_schema::delete_topics_request::DeleteTopicsRequest;
+use ottla_schema::delete_topics_response::DeleteTopicsResponse;
+use std::io;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+pub const ALL: &[Story] = &[
+    story("abandoned-config-change", CLUSTER, |stage| {
+        Box::pin(abandoned_config_change(stage))
+    }),
+    story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
+    story("deletion-is-seen-at-once", CLUSTER, |stage| {
+        Box::pin(deletion_is_seen_at_once(stage))
+    }),
+];
+
+/// An administrator tries to purge a topic through broker 3, gives up, and sets the retention back through broker 1.
+async fn abandoned_config_change(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(1).await;
+    net::cut(3, CONTROLLER);
+    let purge = set_config_at(Some(3), TOPIC, NUMBERS.name, "retention.bytes", "1");
+    let _ = timeout(Duration::from_secs(3), purge).await;
+    set_config_at(Some(1), TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
+    stage.write_sized(partition, 5, NUMBERS.largest, PATIENCE).await;
+    sleep(Duration::from_secs(1)).await;
+    net::mend_all();
+    sleep(Duration::from_secs(10)).await;
+    stage.judge(partition).await;
+}
+
+/// Commits queue up in a connection while the coordinator waits for a follower. The consumer closes it, and commits through a new one.
+async fn abandoned_commits(stage: &Stage) {
+    let mut client = Client::new("consumer", NUMBERS.name);
+    committed(&mut client, "g").await;
+    let coordinator = client.coordinator("g", GROUP).await;
+    let (Ok(mut old), Ok(mut new)) = (client.connect(coordinator).await, client.connect(coordinator).await) else {
+        return stage.history.wrong("no connection to the coordinator");
+    };
+    for (from, to) in [(1, 2), (2, 3), (3, 1)] {
+        net::cut(from, to);
+    }
+    for offset in 1..=20 {
+        let _ = old.send(&commit_request("g", offset), 8, PATIENCE).await;
+    }
+    sleep(Duration::from_millis(300)).await;
+    drop(old);
+    let _ = new.send(&commit_request("g", 100), 8, PATIENCE).await;
+    sleep(Duration::from_millis(300)).await;
+    net::mend_all();
+    sleep(Duration::from_secs(2)).await;
+    let found = committed(&mut client, "g").await;
+    if found != 100 {
+        stage.history.wrong(format_args!("the offset has gone back to {found}"));
+    }
+}
+
+/// A broker that has confirmed a deletion must not accept records for that topic, because they may be meant for its successor.
+async fn deletion_is_seen_at_once(stage: &Stage) {
+    for (topic, broker) in TOPICS.iter().zip([1, 2, 3, 1]) {
+        let mut client = Client::new("admin", topic.name);
+        let request = DeleteTopicsRequest {
+            topic_names: vec![topic.name.into()],
+            timeout_ms: 3_000,
+            ..Default::default()
+        };
+        let _: io::Result<DeleteTopicsResponse> = client.ask(broker, &request, 5).await;
+        let listed = client.metadata_of(broker).await;
+        if !listed.is_ok_and(|listed| listed.topics.iter().all(|topic| topic.error_code != 0)) {
+            stage.history.wrong(format_args!("{} still exists", topic.name));
+        }
+    }
+}
