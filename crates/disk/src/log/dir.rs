@@ -3,6 +3,7 @@
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
+use crate::log::old_format;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::replace::{remove_if_there, replace};
@@ -31,11 +32,18 @@ pub enum DirError {
     AllOffline(PathBuf, io::Error),
     /// Its `meta.properties` is invalid or belongs to another broker.
     Identity(PathBuf, String),
+    /// This segment has messages in a format from before Kafka 0.11.
+    OldFormat(PathBuf),
 }
 
 impl fmt::Display for DirError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            DirError::OldFormat(path) => write!(
+                f,
+                "{} has a message format from before Kafka 0.11, which Ottla cannot read",
+                path.display()
+            ),
             DirError::Locked(path) => {
                 write!(
                     f,
@@ -73,7 +81,8 @@ impl Dir {
     /// Creates the folder if it is missing, locks it, and reads its identity.
     pub(crate) fn lock(path: &Path) -> Result<Dir, DirError> {
         match Dir::try_lock(path) {
-            Ok(Some(dir)) => Ok(dir),
+            Ok(Some(dir)) if dir.last_stop.known_here => Ok(dir),
+            Ok(Some(dir)) => old_format::find_in(path).map(DirError::OldFormat).map_or(Ok(dir), Err),
             Ok(None) => Err(DirError::Locked(path.to_path_buf())),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 Err(DirError::Identity(path.to_path_buf(), error.to_string()))

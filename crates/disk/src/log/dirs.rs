@@ -84,7 +84,7 @@ impl LogDirs {
         for path in paths {
             match Dir::lock(path) {
                 Ok(dir) => dirs.push(Arc::new(dir)),
-                Err(error @ DirError::Locked(_)) => return Err(error),
+                Err(error @ (DirError::Locked(_) | DirError::OldFormat(_))) => return Err(error),
                 Err(error) => {
                     dirs.push(Arc::new(Dir::broken(path, error.to_string())));
                     first_error.get_or_insert(error);

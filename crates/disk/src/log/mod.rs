@@ -29,6 +29,7 @@ mod last_stop;
 mod loading;
 mod losses;
 mod moving;
+mod old_format;
 mod open;
 pub(crate) mod producers;
 mod read;

@@ -1460,3 +1460,15 @@ fn the_end_offsets_of_a_clean_stop_survive_an_interrupted_start() {
     let (broker, _) = broker.restart(false).0.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().recovery_point(), 5);
 }
+
+#[test]
+fn a_log_dir_with_the_message_format_of_kafka_0_10_is_refused() {
+    let message = |crc: u32| [&[0; 11][..], &[22], &crc.to_be_bytes(), &[1], &[0; 9], &[255; 8]].concat();
+    for (bytes, is_old) in [(message(0xcc2f_79d9), true), (message(1), false), (vec![0; 100], false)] {
+        let folder = TestFolder::make();
+        std::fs::create_dir(folder.path().join("t-0")).unwrap();
+        std::fs::write(folder.path().join("t-0/00000000000000000000.log"), bytes).unwrap();
+        let locked = LogDirs::lock(&[folder.path().to_owned()], FilePool::new(50), Box::new(|| [1; 16]));
+        assert_eq!(locked.is_err_and(|error| error.to_string().contains("0.11")), is_old);
+    }
+}
