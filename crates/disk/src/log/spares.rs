@@ -42,6 +42,8 @@ pub(crate) struct Spares {
     /// The log end offset at which they were last searched, and why. A search may read a whole file, so it is not repeated.
     searched_at: Option<(Offset, Undelivered)>,
     stopped_at: Option<Bookmark>,
+    /// The recovery point before the log was cut.
+    flushed_to: Offset,
     /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
     pub(super) markers: BTreeMap<Offset, SpareBatch>,
 }
@@ -161,6 +163,12 @@ impl Log {
         }
         let spares = &mut self.writer().spares;
         (spares.searched_at, spares.stopped_at) = (None, None);
+        spares.flushed_to = spares.flushed_to.max(self.recovery_point());
+    }
+
+    /// Whether flushed records were cut to be copied again, and their copy is not flushed yet.
+    pub fn has_unflushed_copy(&self) -> bool {
+        self.writer().spares.flushed_to > self.recovery_point()
     }
 
     fn keep_spare(&self, segment: &Segment, wanted: Range<Offset>, cut: Offset) -> io::Result<()> {

@@ -133,7 +133,7 @@ impl Partition {
 
     /// Appends new records, then takes over the high watermark and the log start offset.
     pub fn append_fetched(&self, epoch: LeaderEpoch, fetched: &Fetched, now: Timestamp) -> Result<Standing, Rejection> {
-        let (mut seen, mut is_being_added) = (false, false);
+        let (mut seen, mut must_flush) = (false, false);
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
             if self.drop_outdated(held, fetched, now)? {
@@ -149,7 +149,7 @@ impl Partition {
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
                 flush_if_due(log, now)?;
             }
-            is_being_added = held.is_being_added;
+            must_flush = held.is_being_added || (!held.is_in_isr && log.has_unflushed_copy());
             let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
             seen = committed > before;
@@ -162,7 +162,7 @@ impl Partition {
         if seen {
             self.waiters.wake();
         }
-        if is_being_added {
+        if must_flush {
             self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
         }
         Ok(standing)
@@ -188,12 +188,14 @@ impl Partition {
         Ok(())
     }
 
-    /// The next fetch may end a reassignment, and the old replicas are then deleted. Without this flush, a power failure could take
-    /// records that these had flushed long ago.
+    /// The next fetch may take this replica into the ISR. Its spares are then deleted, or the old replicas of a reassignment. Without this
+    /// flush, a power failure could take records that were flushed there long ago.
     fn flush_once_caught_up(&self, epoch: LeaderEpoch, committed: Offset, now: Timestamp) -> Result<(), Rejection> {
         let log = self.log();
         let (end, flushed_in) = (log.end_offset(), &self.as_follower.flushed_in);
-        if end >= committed && end > log.log_start() && flushed_in.load(Ordering::Relaxed) != epoch {
+        let is_due =
+            flushed_in.load(Ordering::Relaxed) != epoch || (end > log.recovery_point() && log.has_unflushed_copy());
+        if end >= committed && end > log.log_start() && is_due {
             self.flush_copy(now)?;
             flushed_in.store(epoch, Ordering::Relaxed);
         }

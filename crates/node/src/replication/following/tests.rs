@@ -575,3 +575,22 @@ fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
         assert_eq!(partition.log().end_offset(), expected);
     }
 }
+
+#[test]
+fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let log = partition.log();
+    log.flush(1, 0).unwrap();
+    log.truncate_fully_to_copy(0, 0).unwrap();
+    let flushed = [0, 1, 2].map(|offset| {
+        let fetched = Fetched {
+            records: record_at(offset),
+            high_watermark: 2,
+            log_start: 0,
+        };
+        partition.append_fetched(1, &fetched, 0).unwrap();
+        log.recovery_point()
+    });
+    assert_eq!(flushed, [0, 2, 2]);
+}
