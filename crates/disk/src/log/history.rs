@@ -10,9 +10,8 @@ use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, producer_snapshot};
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -33,8 +32,6 @@ pub struct Load<'a> {
 const LOOK_BACK: [u64; 3] = [64 << 10, 512 << 10, 8 << 20];
 /// Producers that wrote nothing in the last 10 minutes before the stop are not retrying any more.
 const RECENT_MS: i64 = 600_000;
-/// How many batches are looked up one by one to verify them. With more, it is cheaper to read on.
-const MOST_LOOKUPS: usize = 500;
 
 /// The oldest snapshot that can be trusted, if compaction has not gone beyond the offset `untouched`.
 ///
@@ -117,34 +114,24 @@ impl Load<'_> {
         let last_batches = producers
             .iter()
             .filter_map(|(_, producer)| producer.batches.iter().next_back());
-        let mut offsets = Vec::from_iter(
-            last_batches
-                .map(|last| last.first_offset())
-                .filter(|first| *first >= snapshot),
-        );
-        offsets.sort_unstable();
+        let lasts = BTreeSet::from_iter(last_batches.map(|last| last.first_offset()));
         let open = producers
             .ongoing()
             .next()
-            .map_or(self.until, |(first, _)| first.max(snapshot));
-        let rest = offsets.get(MOST_LOOKUPS).map_or(open, |offset| open.min(*offset));
-        for offset in offsets.into_iter().take_while(|offset| *offset < rest) {
-            self.verify(offset..offset + 1)?;
+            .map_or(Offset::MAX, |(first, _)| first.max(snapshot));
+        let from = lasts.range(snapshot..).next().map_or(open, |last| open.min(*last));
+        if from >= self.until {
+            return Ok(());
         }
-        self.verify(rest..self.until)
-    }
-
-    /// Sets `broken` if a batch that begins at one of these offsets has a wrong checksum.
-    fn verify(&mut self, offsets: Range<Offset>) -> io::Result<()> {
-        let segments = self.segments.iter().skip(segment_of(self.segments, offsets.start));
-        for segment in segments.take_while(|segment| segment.base_offset.max(offsets.start) < offsets.end) {
+        for segment in self.segments.iter().skip(segment_of(self.segments, from)) {
             let file = segment.file()?;
-            let start = segment.start_of_walk(&file, offsets.start)?;
+            let start = segment.start_of_walk(&file, from)?;
             let mut scan = Scan::new(&file, start, segment.size(), segment.base_offset, SMALL_WINDOW);
             while let Scanned::Batch { position, header } = scan.advance()?
-                && header.base_offset < offsets.end
+                && header.base_offset < self.until
             {
-                if header.base_offset >= offsets.start && !scan.is_intact(position, &header)? {
+                let matters = header.base_offset >= open || lasts.contains(&header.base_offset);
+                if matters && !scan.is_intact(position, &header)? {
                     self.broken = self.broken.into_iter().chain([segment.base_offset]).min();
                     return Ok(());
                 }

@@ -124,7 +124,7 @@ impl Segment {
                     offset: base_offset,
                 }),
                 has_met_damage: false,
-                is_largest_confirmed: false,
+                is_largest_confirmed: size == 0,
                 last_indexed: NO_TIMESTAMP,
                 first_timestamp: None,
                 dirty: false,
@@ -408,10 +408,20 @@ impl Segment {
         Ok(if genuine { u64::from(entry.position) } else { 0 })
     }
 
-    /// Whether an entry of the offset index matches the batch at its position.
+    /// Whether an entry of the offset index matches the batch at its position. Older versions of Kafka wrote one entry for several batches,
+    /// with the position of the first and the offset of the last.
     pub fn is_batch_at(&self, file: &File, entry: &OffsetEntry) -> io::Result<bool> {
-        let found = self.header_at(file, u64::from(entry.position))?;
-        Ok(found.is_some_and(|header| header.last_offset() == entry.last_offset))
+        let start = u64::from(entry.position);
+        let mut last = self.header_at(file, start)?.map(|header| header.last_offset());
+        if last.is_some_and(|last| last < entry.last_offset) {
+            let walked = self.walk(start, self.size(), SMALL_WINDOW, |_, header| {
+                *last.insert(header.last_offset()) < entry.last_offset
+            });
+            if let Err(SegmentError::Io(error)) = walked {
+                return Err(error);
+            }
+        }
+        Ok(last == Some(entry.last_offset))
     }
 
     /// `None` if the bytes at this position cannot be the header of a batch in this segment.

@@ -835,3 +835,21 @@ fn the_first_batch_of_a_leader_epoch_is_doubtful_if_it_shows_the_previous_one() 
     world.reopen(false, known);
     assert_eq!(world.log.doubtful_from(), Some(6));
 }
+
+#[test]
+fn an_index_entry_for_several_batches_is_used() {
+    let mut world = World::new();
+    world.fill(6);
+    let size = world.log.size() as u32 / 6;
+    world.log.roll(NOW).unwrap();
+    let known = world.stop();
+    std::fs::write(
+        world.path(&format!("{FIRST}.index")),
+        [4, 2 * size].map(u32::to_be_bytes).concat(),
+    )
+    .unwrap();
+    world.reopen(true, known);
+    // A search from the start of the file would fail here.
+    flip(&world.path(&format!("{FIRST}.log")), 16, 1);
+    assert_eq!(world.log.read(5, 1_000, true, 6).unwrap().first_offset, 5);
+}
