@@ -52,7 +52,7 @@ async fn abandoned_commits(stage: &Stage) {
     for offset in 1..=20 {
         let _ = old.send(&commit_request("g", offset), 8, PATIENCE).await;
     }
-    sleep(Duration::from_millis(300)).await;
+    sleep(Duration::from_millis(800)).await;
     drop(old);
     let _ = new.send(&commit_request("g", 100), 8, PATIENCE).await;
     sleep(Duration::from_millis(300)).await;

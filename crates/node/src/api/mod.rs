@@ -406,7 +406,7 @@ pub(crate) fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ProduceRequest::KEY.to_be_bytes())
 }
 
-/// Whether a request must stop waiting once its client has left. A ShareFetch would use up a delivery of the next records, and a few
+/// Whether a request must end once its client has left. A ShareFetch would use up a delivery of the next records, and a few
 /// of them together all deliveries.
 pub(crate) fn needs_its_client(frame: &[u8]) -> bool {
     frame.starts_with(&ShareFetchRequest::KEY.to_be_bytes()) && holds(Rule::DropAbandonedFetches)
@@ -423,7 +423,7 @@ pub(crate) fn does_harm_if_late(frame: &[u8]) -> bool {
     keys.iter().any(|key| frame.starts_with(&key.to_be_bytes()))
 }
 
-/// Whether a request must not begin once its client has left. The client may have gone on through a new connection, so it would set an
+/// Whether a request must not begin long after its client has left. The client may have gone on through a new connection, so it would set an
 /// offset back, or end the next transaction.
 pub(crate) fn is_outdated_without_client(frame: &[u8]) -> bool {
     let keys = [

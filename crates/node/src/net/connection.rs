@@ -9,6 +9,7 @@ use crate::api;
 use crate::net::budget::Budget;
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::ConnectionSlot;
+use crate::net::departure::Departure;
 use crate::net::later::Later;
 use crate::net::listener::Refused;
 use crate::net::responses::Responses;
@@ -257,9 +258,8 @@ impl Connection {
         // `unsent` has finished responses that wait to share a write with the next one. `later` has responses that wait
         // for followers, and those behind them.
         let (mut unsent, mut later) = (Responses::default(), Later::default());
-        let mut peer = self.peer.clone();
-        // Whether the client had closed the connection before its previous request was done.
-        let mut has_left = false;
+        let (mut peer, clock) = (self.peer.clone(), &*self.services.process.clock);
+        let mut departure = Departure::new(clock);
         loop {
             // With `queued.max.request.bytes`, pending responses are sent before more requests are read. Otherwise
             // requests that wait for followers could use up that memory, and the fetches of these followers could not
@@ -275,12 +275,12 @@ impl Connection {
             // its side, because it may still read the responses.
             let arrived = next.as_ref().ok().and_then(Option::as_deref);
             let goes_on = arrived.is_some_and(api::is_produce);
-            let mut timing = self.start_timing(arrived);
+            let (mut timing, began) = (self.start_timing(arrived), Instant::now());
             while !later.is_empty() && (!goes_on || later.is_full()) {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
-            if has_left && api::is_outdated_without_client(&frame) {
+            if api::is_outdated_without_client(&frame) && departure.is_held_up(clock) && self.has_client_left() {
                 return Ok(self.send(&mut unsent).await?);
             }
             self.place.used();
@@ -327,10 +327,11 @@ impl Connection {
                 self.send_all(&mut later).await?;
                 self.patiently(sleep(peer.silence())).await?;
             }
-            has_left = has_peer_closed(self.stream.socket());
+            let has_left = self.has_client_left();
+            departure.note(has_left.then(|| began.elapsed()), clock);
             // The response may wait and be sent together with the next one, unless requests of other clients could
-            // delay the next one.
-            let free = self.budget.is_none() && later.is_empty();
+            // delay the next one. If the client is gone, a failed write ends its requests, as in Kafka.
+            let free = self.budget.is_none() && later.is_empty() && !has_left;
             let may_wait = free && send::is_small(&unsent.parts) && self.has_frame(incoming.buffer.as_ref());
             if !may_wait && !unsent.is_empty() {
                 self.send(&mut unsent).await?;
@@ -446,17 +447,16 @@ impl Connection {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
-        let (needs_client, mut has_waited) = (api::needs_its_client(&frame), false);
+        let needs_client = api::needs_its_client(&frame);
         let mut leaving = api::does_harm_if_late(&frame).then(|| Box::pin(self.client_leaves()));
         let mut handler = pin!(api::answer(&self.services, peer, frame));
         let measured = poll_fn(|task| {
             let has_left = leaving
                 .as_mut()
                 .is_some_and(|leaving| leaving.as_mut().poll(task).is_ready());
-            if has_left || (needs_client && has_waited && has_peer_closed(self.stream.socket())) {
+            if has_left || (needs_client && self.has_client_left()) {
                 return Poll::Ready(Outcome::Close("the client has left while its request waited".into()));
             }
-            has_waited = true;
             let outcome = ready!(Timing::poll(timing, handler.as_mut(), task));
             if let Some(timing) = timing {
                 timing.set_throttled(milliseconds(peer.muted_ms()));
@@ -480,11 +480,15 @@ impl Connection {
         answering.await
     }
 
+    fn has_client_left(&self) -> bool {
+        has_peer_closed(self.stream.socket())
+    }
+
     /// Resolves once the client has closed the connection. A client that does not wait for its response still gets its request
     /// carried out, unless that is delayed.
     async fn client_leaves(&self) {
         sleep(UNATTENDED).await;
-        while !has_peer_closed(self.stream.socket()) {
+        while !self.has_client_left() {
             sleep(UNATTENDED / 10).await;
         }
     }

@@ -9,6 +9,7 @@ pub mod budget;
 pub mod buffers;
 pub mod connection;
 pub mod connection_limits;
+mod departure;
 mod later;
 pub mod listener;
 mod pace;

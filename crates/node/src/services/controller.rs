@@ -10,6 +10,7 @@ use crate::quorum::remote_controller::{Asker, FORWARDING_PATIENCE, NotForwarded,
 use crate::quorum::replica::QuorumHandle;
 use crate::services::Metadata;
 use crate::session::context::Context;
+use ottla_base::clock::milliseconds;
 use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -87,17 +88,17 @@ impl ControllerAccess {
     ) -> Result<DeleteTopicsResponse, Stopped> {
         let published = &self.metadata.published;
         let before = published.newest();
+        let patience = match request.timeout_ms {
+            ..=0 => DELETION_PATIENCE,
+            limit => milliseconds(limit).min(DELETION_PATIENCE),
+        };
         let response = self.control(cx, request).await?;
         if !cx.peer.forwarded {
             let deleted = response.responses.iter().filter(|topic| topic.error_code == 0);
             let ids = Vec::from_iter(deleted.filter_map(|topic| before.topic_id(topic.name.as_ref()?)));
             let are_gone =
                 |image: &Image| image.offset >= before.offset && ids.iter().all(|id| image.topic_by_id(*id).is_none());
-            let _ = timeout(
-                DELETION_PATIENCE,
-                published.wait_until(|image| are_gone(image).then_some(())),
-            )
-            .await;
+            let _ = timeout(patience, published.wait_until(|image| are_gone(image).then_some(()))).await;
         }
         Ok(response)
     }
