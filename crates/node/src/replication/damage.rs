@@ -138,10 +138,7 @@ impl Partition {
     /// Whether a consumer's fetch repeats a recent one, and the committed records in `range` are damaged.
     pub(crate) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
-        is_repeated
-            && self.has_followers_in_sync()
-            && self.brokers.may_check(range.length)
-            && self.finds_damage(log, offset, range)
+        is_repeated && self.brokers.may_check(range.length) && self.finds_damage(log, offset, range)
     }
 
     /// Whether the records in `range` are damaged, and another replica can take over. This reads them. A range that cannot be read

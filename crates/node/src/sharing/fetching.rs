@@ -187,6 +187,14 @@ fn checked_headers(log: &Log, slice: &LogSlice, end: Offset) -> Result<Vec<(u64,
             headers.pop();
         }
     }
+    // A damaged last offset would make the group skip records that are not written yet.
+    if headers
+        .pop_if(|(_, last)| last.next_offset() > log.end_offset())
+        .is_some()
+        && headers.is_empty()
+    {
+        return Err(ReadError::Corrupt);
+    }
     Ok(headers)
 }
 
