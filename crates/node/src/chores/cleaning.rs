@@ -9,7 +9,7 @@ use crate::chores::throttle::Throttle;
 use crate::quorum::observer::Published;
 use crate::quorum::replica::QuorumHandle;
 use crate::replication::hosting::Hosting;
-use ottla_base::clock::{SharedClock, Uptime};
+use ottla_base::clock::{SharedClock, Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -92,13 +92,12 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
             let cleaners = cleaners.clone();
             busy.spawn_blocking(move || cleaners.clean(&dirty));
         }
-        let pause = config.log_cleaner_backoff_ms().clamp(1, LONGEST_PAUSE_MS);
-        let pause = Duration::from_millis(pause as u64);
         tokio::select! {
             _ = stop.wait_for(|stopping| *stopping) => break,
             confirmed = &mut next_round => {
                 cleanable = Arc::new(confirmed);
-                next_round.set(cleaners.confirm(&metadata, pause));
+                let pause_ms = (cleaners.config)().log_cleaner_backoff_ms().clamp(1, LONGEST_PAUSE_MS);
+                next_round.set(cleaners.confirm(&metadata, milliseconds(pause_ms)));
             }
             Some(_) = busy.join_next() => {}
         }

@@ -139,7 +139,9 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
              the disk was replaced"
         )));
     }
-    let is_dropped = |line: &&str| *line != metadata && !config.log_dirs().iter().any(|folder| folder == line);
+    let configured = config.log_dirs().iter().map(String::as_str).chain([metadata]);
+    let configured = Vec::from_iter(configured.flat_map(fs::canonicalize));
+    let is_dropped = |line: &&str| fs::canonicalize(line).is_ok_and(|path| !configured.contains(&path));
     if let Some(dropped) = known
         .lines()
         .filter(is_dropped)
@@ -307,6 +309,7 @@ mod tests {
         fs::create_dir(two.join("t-0")).unwrap();
         assert!(run(&[], &[&one, &wrong]).is_err_and(|line| line.contains("would take the place of")));
         assert_eq!(run(&[], &[&one, &two]), Ok(None));
+        assert!(run(&[], &[&one, &two.join(""), &wrong]).is_ok(), "it may be added");
     }
 
     #[test]
