@@ -18,6 +18,9 @@ pub const ALL: &[Story] = &[
         Box::pin(abandoned_config_change(stage))
     }),
     story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
+    story("deletion-outlasts-a-pause", CLUSTER, |stage| {
+        Box::pin(deletion_outlasts_a_pause(stage))
+    }),
     story("deletion-is-seen-at-once", CLUSTER, |stage| {
         Box::pin(deletion_is_seen_at_once(stage))
     }),
@@ -68,15 +71,33 @@ async fn abandoned_commits(stage: &Stage) {
 async fn deletion_is_seen_at_once(stage: &Stage) {
     for (topic, broker) in TOPICS.iter().zip([1, 2, 3, 1]) {
         let mut client = Client::new("admin", topic.name);
-        let request = DeleteTopicsRequest {
-            topic_names: vec![topic.name.into()],
-            timeout_ms: 3_000,
-            ..Default::default()
-        };
-        let _: io::Result<DeleteTopicsResponse> = client.ask(broker, &request, 5).await;
+        let _: io::Result<DeleteTopicsResponse> = client.ask(broker, &deletion(topic.name), 5).await;
         let listed = client.metadata_of(broker).await;
         if !listed.is_ok_and(|listed| listed.topics.iter().all(|topic| topic.error_code != 0)) {
             stage.history.wrong(format_args!("{} still exists", topic.name));
         }
+    }
+}
+
+/// An administrator asks a suspended broker to delete a topic, and gives up. By the time it wakes up, the name may mean another topic.
+async fn deletion_outlasts_a_pause(stage: &Stage) {
+    let (partition, mut client) = (NUMBERS.partition(0), Client::new("admin", NUMBERS.name));
+    stage.let_lead(1).await;
+    let _ = client.metadata_of(3).await;
+    let life = stage.cluster.life(3).expect("a running broker");
+    life.stop();
+    let _: io::Result<DeleteTopicsResponse> = client.ask(3, &deletion(NUMBERS.name), 5).await;
+    sleep(Duration::from_secs(1)).await;
+    stage.write(partition, 3).await;
+    life.go_on();
+    sleep(Duration::from_secs(3)).await;
+    stage.judge(partition).await;
+}
+
+fn deletion(topic: &str) -> DeleteTopicsRequest {
+    DeleteTopicsRequest {
+        topic_names: vec![topic.into()],
+        timeout_ms: 3_000,
+        ..Default::default()
     }
 }
