@@ -4,8 +4,8 @@
 use crate::support::client::Client;
 use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT, led_by};
 use crate::support::log::batch;
-use crate::support::roles;
 use crate::support::roles::CLUSTER;
+use crate::support::{roles, tool};
 use ottla_base::record::build::BatchSpec;
 use ottla_schema::delete_records_request::DeleteRecordsRequest;
 use ottla_schema::delete_records_response::DeleteRecordsResponse;
@@ -19,7 +19,8 @@ use ottla_schema::offset_fetch_response::OffsetFetchResponse;
 use ottla_schema::{
     delete_records_request as delete, offset_commit_request as commit, offset_fetch_request as offsets,
 };
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 const LATEST: i64 = -1;
@@ -108,6 +109,37 @@ fn the_tool_that_deletes_records_waits_for_the_next_leader() {
         .unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(said.contains("partition: t-0\tlow_watermark: 15"), "{said}");
+}
+
+#[test]
+fn the_console_consumer_reads_the_records_that_replace_truncated_ones() {
+    let mut cluster = Cluster::start(&[("unclean.leader.election.enable", "true")]);
+    cluster.create_topic("t", &[1, 2]);
+    let port = cluster.broker(3).port;
+    let produce = |lines| tool::feed(port, "console-producer --topic t", lines);
+    let consume = "console-consumer --topic t --timeout-ms 60000";
+    let in_group = |count| {
+        tool::ask(
+            port,
+            &format!("{consume} --group g --from-beginning --max-messages {count}"),
+        )
+    };
+    produce("kept\n");
+    assert_eq!(in_group(1), "kept\n");
+    cluster.take(2).stop();
+    produce("lost\n");
+    assert_eq!(in_group(1), "lost\n");
+    let line = format!("{consume} --partition 0 --offset 1 --max-messages 2 --bootstrap-server 127.0.0.1:{port}");
+    let mut running = tool::command(&line).stdout(Stdio::piped()).spawn().unwrap();
+    let mut printed = BufReader::new(running.stdout.take().unwrap()).lines();
+    assert_eq!(printed.next().unwrap().unwrap(), "lost");
+
+    cluster.take(1).stop();
+    cluster.start_broker(2);
+    produce("first\nsecond\n");
+    assert_eq!(printed.next().unwrap().unwrap(), "first");
+    assert!(running.wait().unwrap().success());
+    assert_eq!(in_group(1), "first\n");
 }
 
 #[test]

@@ -47,6 +47,8 @@ pub struct Chunk {
 pub struct ReadProgress {
     /// Offset of the next record to read.
     pub position: Offset,
+    /// Leader epoch of the last batch that was read or skipped.
+    pub epoch: Option<LeaderEpoch>,
     /// Number of records that were passed on.
     pub seen: usize,
     /// Whether the chunk was read to its end.
@@ -85,13 +87,14 @@ impl Chunk {
         visit: &mut dyn FnMut(&Arrived<'_>) -> bool,
     ) -> Result<ReadProgress, Failure> {
         let records = self.records.clone();
-        let (mut seen, mut at) = (0, 0);
+        let (mut seen, mut at, mut epoch) = (0, 0, None);
         for batch in batches(&records) {
             let start = at;
             at += batch.size();
             if batch.header.last_offset() < position {
                 continue;
             }
+            epoch = Some(batch.header.leader_epoch);
             if !self.counts(&batch) {
                 position = batch.header.next_offset();
                 continue;
@@ -123,6 +126,7 @@ impl Chunk {
                 self.records = records.slice(start..);
                 return Ok(ReadProgress {
                     position,
+                    epoch,
                     seen,
                     is_all: false,
                 });
@@ -131,6 +135,7 @@ impl Chunk {
         }
         Ok(ReadProgress {
             position,
+            epoch,
             seen,
             is_all: true,
         })

@@ -1,12 +1,13 @@
 //! Fetches records from one broker, with one request at a time. Each request names all its partitions; fetch sessions
 //! are not used.
 
+use crate::client::consumer::News;
 use crate::client::consumer::settings::ConsumerSettings;
-use crate::client::consumer::{News, Position};
 use crate::client::link::Link;
+use compact_str::CompactString;
 use ottla_base::config::voters::Address;
 use ottla_base::system::Tasks;
-use ottla_base::types::NodeId;
+use ottla_base::types::{LeaderEpoch, NodeId, Offset};
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_schema::fetch_response::FetchResponse;
 use std::io;
@@ -16,17 +17,25 @@ use tokio::sync::mpsc;
 /// Last version of Fetch that only a leader answers. A former leader that copies the log anew would call valid offsets out of range.
 const NEWEST: i16 = 10;
 
+/// What a fetch asks of one partition.
+pub struct FetchFrom {
+    pub topic: CompactString,
+    pub partition: i32,
+    pub offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+}
+
 /// Result of a fetch, with the requested positions.
 pub struct Fetched {
     pub broker: NodeId,
     /// Lets the consumer discard data for partitions that it has moved to another offset meanwhile.
-    pub asked: Vec<Position>,
+    pub asked: Vec<FetchFrom>,
     pub answer: io::Result<FetchResponse>,
 }
 
 /// A background task that sends fetch requests to one broker.
 pub struct Fetcher {
-    requests: mpsc::Sender<Vec<Position>>,
+    requests: mpsc::Sender<Vec<FetchFrom>>,
     /// Whether a request is in flight, or its response has not been processed yet.
     pub is_busy: bool,
     /// Dropping this cancels the task.
@@ -41,7 +50,7 @@ impl Fetcher {
         settings: Arc<ConsumerSettings>,
         news: mpsc::Sender<News>,
     ) -> Fetcher {
-        let (requests, mut wanted) = mpsc::channel::<Vec<Position>>(1);
+        let (requests, mut wanted) = mpsc::channel::<Vec<FetchFrom>>(1);
         let mut task = Tasks::new();
         task.spawn(async move {
             let mut link = None;
@@ -64,7 +73,7 @@ impl Fetcher {
     }
 
     /// Starts a fetch from these positions without waiting for it.
-    pub fn ask(&mut self, wanted: Vec<Position>) {
+    pub fn ask(&mut self, wanted: Vec<FetchFrom>) {
         self.is_busy = self.requests.try_send(wanted).is_ok();
     }
 }
@@ -73,22 +82,24 @@ async fn fetch(
     link: &mut Option<Link>,
     address: &Address,
     settings: &ConsumerSettings,
-    asked: &[Position],
+    asked: &[FetchFrom],
 ) -> io::Result<FetchResponse> {
     let link = match link {
         Some(link) => link,
         None => link.insert(Link::open(address, &settings.client).await?),
     };
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for Position {
+    for FetchFrom {
         topic,
         partition,
         offset,
+        leader_epoch,
     } in asked
     {
         let partition = FetchPartition {
             partition: *partition,
             fetch_offset: *offset,
+            current_leader_epoch: *leader_epoch,
             partition_max_bytes: settings.max_partition_bytes,
             ..FetchPartition::default()
         };

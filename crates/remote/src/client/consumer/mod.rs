@@ -16,17 +16,18 @@ mod rebalance;
 mod reconciling;
 pub mod settings;
 pub mod share;
+mod truncation;
 
 use crate::client::Client;
 use crate::client::consumer::chunk::{Arrived, Chunk, ReadProgress};
-use crate::client::consumer::fetcher::{Fetched, Fetcher};
+use crate::client::consumer::fetcher::{FetchFrom, Fetched, Fetcher};
 use crate::client::consumer::member::Member;
 use crate::client::consumer::settings::{ConsumerSettings, Reset};
 use crate::client::failure::Failure;
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
-use ottla_base::types::{NodeId, Offset, Timestamp};
+use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_schema::fetch_response::PartitionData;
 use ottla_schema::metadata_response::MetadataResponse;
 use ottla_schema::writer::Records;
@@ -78,6 +79,12 @@ struct Partition {
     index: i32,
     /// `None` until the metadata names one, and again after an error of that broker.
     leader: Option<NodeId>,
+    /// From the metadata; -1 if unknown. Fetches name it, so that no change of the leader goes unnoticed.
+    leader_epoch: LeaderEpoch,
+    /// Leader epoch of the record before `position`; -1 if unknown.
+    read_epoch: LeaderEpoch,
+    /// Whether the leader of `leader_epoch` is known to have that record.
+    is_confirmed: bool,
     /// Used to find `position` while that is `None`.
     start: Start,
     /// Offset of the next record for the caller. This is the offset that is committed.
@@ -99,11 +106,13 @@ pub enum AssignmentChange {
     Assigned(Vec<(CompactString, i32)>),
 }
 
-/// The offset of the next record to read or to fetch in a partition.
+/// The offset of the next record to read in a partition.
 pub struct Position {
     pub topic: CompactString,
     pub partition: i32,
     pub offset: Offset,
+    /// Leader epoch of the record before it; -1 if unknown.
+    pub read_epoch: LeaderEpoch,
 }
 
 /// Reads records from a cluster. Call `assign` or one of the `subscribe` methods, then `poll` repeatedly, and `close`
@@ -170,6 +179,9 @@ impl Consumer {
             topic: topic.into(),
             index,
             leader: None,
+            leader_epoch: -1,
+            read_epoch: -1,
+            is_confirmed: false,
             start,
             position: None,
             next: 0,
@@ -221,6 +233,7 @@ impl Consumer {
                 topic: partition.topic.clone(),
                 partition: partition.index,
                 offset: partition.position?,
+                read_epoch: partition.read_epoch,
             })
         })
     }
@@ -231,7 +244,9 @@ impl Consumer {
         self.chunks.retain(|chunk| !is_it(&chunk.topic, chunk.partition));
         for partition in &mut self.partitions {
             if is_it(&partition.topic, partition.index) {
-                partition.position = Some(offset);
+                if partition.position.replace(offset) != Some(offset) {
+                    partition.read_epoch = -1;
+                }
                 partition.next = offset;
             }
         }
@@ -294,8 +309,15 @@ impl Consumer {
             topic: chunk.topic.clone(),
             partition: chunk.partition,
             offset: position,
+            read_epoch: partition.read_epoch,
         });
-        let ReadProgress { position, seen, is_all } = chunk.read(position, visit)?;
+        let ReadProgress {
+            position,
+            epoch,
+            seen,
+            is_all,
+        } = chunk.read(position, visit)?;
+        partition.read_epoch = epoch.unwrap_or(partition.read_epoch);
         partition.position = Some(position);
         if !is_all {
             self.chunks.push_front(chunk);
@@ -385,6 +407,14 @@ impl Consumer {
             });
             partition.leader = found.map(|found| found.leader_id).filter(|leader| *leader >= 0);
             self.stale |= partition.leader.is_none();
+            if let Some(found) = found.filter(|found| found.leader_epoch != partition.leader_epoch) {
+                partition.leader_epoch = found.leader_epoch;
+                partition.is_confirmed = false;
+                // The new leader may not have the records that were fetched but not read yet.
+                partition.next = partition.position.unwrap_or(0);
+                self.chunks
+                    .retain(|chunk| chunk.partition != partition.index || chunk.topic != partition.topic);
+            }
         }
         for (broker, address) in self.client.known() {
             self.fetchers.entry(*broker).or_insert_with(|| {
@@ -406,10 +436,12 @@ impl Consumer {
                 .iter()
                 .filter(|partition| partition.leader == Some(*broker) && partition.position.is_some());
             let wanted: Vec<_> = led
-                .map(|partition| Position {
+                .filter(|partition| !partition.may_be_truncated())
+                .map(|partition| FetchFrom {
                     topic: partition.topic.clone(),
                     partition: partition.index,
                     offset: partition.next,
+                    leader_epoch: partition.leader_epoch,
                 })
                 .collect();
             if !wanted.is_empty() {
@@ -440,9 +472,9 @@ impl Consumer {
         Failure::check(answer.error_code, None)?;
         for topic in answer.responses {
             for told in topic.partitions {
-                let asked = |asked: &&Position| asked.topic == topic.topic && asked.partition == told.partition_index;
-                if let Some(Position { offset, .. }) = fetched.asked.iter().find(asked) {
-                    self.take(broker, &topic.topic, *offset, told)?;
+                let asked = |asked: &&FetchFrom| asked.topic == topic.topic && asked.partition == told.partition_index;
+                if let Some(asked) = fetched.asked.iter().find(asked) {
+                    self.take(broker, asked, told)?;
                 }
             }
         }
@@ -457,25 +489,23 @@ impl Consumer {
         }
     }
 
-    /// Handles the fetched data of a partition, unless the consumer's position has changed in the meantime.
-    fn take(
-        &mut self,
-        broker: NodeId,
-        topic: &CompactString,
-        offset: Offset,
-        told: PartitionData,
-    ) -> Result<(), Failure> {
-        let index = told.partition_index;
+    /// Handles the fetched data of a partition, unless the consumer's position or the leader has changed in the meantime.
+    fn take(&mut self, broker: NodeId, asked: &FetchFrom, told: PartitionData) -> Result<(), Failure> {
+        let (topic, index, offset) = (&asked.topic, asked.partition, asked.offset);
         let mut partitions = self.partitions.iter_mut();
         let found = partitions.find(|partition| partition.index == index && partition.topic == *topic);
         let Some(partition) = found.filter(|partition| partition.next == offset && partition.position.is_some()) else {
             return Ok(());
         };
+        if partition.leader_epoch != asked.leader_epoch || partition.may_be_truncated() {
+            return Ok(());
+        }
         match ErrorCode::from_code(told.error_code) {
-            ErrorCode::None => {}
+            ErrorCode::None => partition.is_confirmed = true,
             // Usually retention has removed the records at this position.
             ErrorCode::OffsetOutOfRange => {
                 partition.position = None;
+                partition.read_epoch = -1;
                 partition.start = self.settings.reset.start(topic, index, offset)?;
                 return Ok(());
             }

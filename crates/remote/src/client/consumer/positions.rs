@@ -11,7 +11,7 @@ use crate::client::failure::Failure;
 use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
-use ottla_base::types::{NodeId, Offset};
+use ottla_base::types::NodeId;
 use ottla_schema::Message;
 use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_schema::list_offsets_response::ListOffsetsResponse;
@@ -20,15 +20,20 @@ use ottla_schema::offset_commit_request::{
 };
 use ottla_schema::offset_commit_response::OffsetCommitResponse;
 use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
+use ottla_schema::offset_fetch_response::{OffsetFetchResponse, OffsetFetchResponsePartitions};
 
 /// Last version of OffsetCommit and OffsetFetch that contains topic names. Later versions contain topic ids.
 const NEWEST: i16 = 9;
 
 impl Consumer {
-    /// Determines the position of each partition that has none yet. Partitions without a known leader have to wait.
+    /// Determines the position of each partition that has none yet, and checks the others with new leaders.
+    /// Partitions without a known leader have to wait.
     pub(super) async fn find_positions(&mut self) -> Result<(), Failure> {
-        if self.partitions.iter().all(|partition| partition.position.is_some()) {
+        if self
+            .partitions
+            .iter()
+            .all(|partition| partition.position.is_some() && !partition.may_be_truncated())
+        {
             return Ok(());
         }
         let without = |partition: &&mut super::Partition| partition.position.is_none();
@@ -55,6 +60,7 @@ impl Consumer {
         leaders.dedup();
         for leader in leaders {
             self.ask_the_leader(leader).await?;
+            self.check_for_truncation(leader).await?;
         }
         Ok(())
     }
@@ -111,7 +117,7 @@ impl Consumer {
                 if told.error_code != 0 {
                     continue;
                 }
-                self.begin(&topic.name, told.partition_index, told.committed_offset)?;
+                self.begin(&topic.name, &told)?;
             }
         }
         Ok(())
@@ -119,14 +125,17 @@ impl Consumer {
 
     /// Sets the start position of a partition from the group's committed offset.
     /// A negative offset means that the group has none, so `auto.offset.reset` decides.
-    fn begin(&mut self, topic: &CompactString, index: i32, committed: Offset) -> Result<(), Failure> {
-        let reset = self.settings.reset;
+    fn begin(&mut self, topic: &CompactString, stored: &OffsetFetchResponsePartitions) -> Result<(), Failure> {
+        let (index, committed, reset) = (stored.partition_index, stored.committed_offset, self.settings.reset);
         let mut partitions = self.partitions.iter_mut();
         let Some(partition) = partitions.find(|known| known.index == index && known.topic == *topic) else {
             return Ok(());
         };
         partition.start = match (committed, reset) {
-            (0.., _) => Start::At(committed),
+            (0.., _) => {
+                partition.read_epoch = stored.committed_leader_epoch;
+                Start::At(committed)
+            }
             (_, Reset::Refuse) => {
                 let message = format!("Undefined offset with no reset policy for partitions: [{topic}-{index}]");
                 return Err(Failure::new(ErrorCode::OffsetOutOfRange, message));
@@ -233,7 +242,7 @@ impl Consumer {
                 partition_index: position.partition,
                 committed_offset: position.offset,
                 committed_metadata: Some(CompactString::default()),
-                ..OffsetCommitRequestPartition::default()
+                committed_leader_epoch: position.read_epoch,
             };
             match topics.iter_mut().find(|known| known.name == position.topic) {
                 Some(known) => known.partitions.push(partition),
