@@ -93,6 +93,8 @@ struct Incoming {
     busy_since: Option<Instant>,
     /// Whether it got its thread back at once after its previous turn.
     is_alone: bool,
+    /// Whether the connection had to wait for its latest request.
+    has_waited: bool,
 }
 
 impl Incoming {
@@ -275,7 +277,10 @@ impl Connection {
             // its side, because it may still read the responses.
             let arrived = next.as_ref().ok().and_then(Option::as_deref);
             let goes_on = arrived.is_some_and(api::is_produce);
-            let (mut timing, began) = (self.start_timing(arrived), Instant::now());
+            let mut timing = self.start_timing(arrived);
+            if incoming.has_waited {
+                departure.note_arrival();
+            }
             while !later.is_empty() && (!goes_on || later.is_full()) {
                 self.send_next(&mut later).await?;
             }
@@ -328,7 +333,9 @@ impl Connection {
                 self.patiently(sleep(peer.silence())).await?;
             }
             let has_left = self.has_client_left();
-            departure.note(has_left.then(|| began.elapsed()), clock);
+            if !has_left {
+                departure.note_presence(clock);
+            }
             // The response may wait and be sent together with the next one, unless requests of other clients could
             // delay the next one. If the client is gone, a failed write ends its requests, as in Kafka.
             let free = self.budget.is_none() && later.is_empty() && !has_left;
@@ -514,6 +521,7 @@ impl Connection {
                 if buffer.len() >= 4 + size {
                     let mut frame = buffer.split_to(4 + size).freeze();
                     incoming.buffer = Some(buffer);
+                    incoming.has_waited = has_waited;
                     if has_waited {
                         incoming.busy_since = None;
                     } else {

@@ -1,6 +1,7 @@
 //! Notices requests that were held up until after their client had closed the connection.
 
 use ottla_base::clock::Clock;
+use ottla_base::system::Instant;
 use std::time::Duration;
 
 /// A client that closes its connection right after a request still expects it to be carried out.
@@ -10,8 +11,8 @@ const HELD_UP: Duration = Duration::from_secs(1);
 pub struct Departure {
     /// `Clock::suspended_ms` when the client was last known to be there.
     suspended_ms: i64,
-    /// How long the requests took that ended after the client had left.
-    delay: Duration,
+    /// When the connection last had to wait for a request. Those behind it may have arrived at the same time.
+    queued_since: Instant,
 }
 
 impl Departure {
@@ -19,22 +20,24 @@ impl Departure {
     pub fn new(clock: &dyn Clock) -> Departure {
         Departure {
             suspended_ms: clock.suspended_ms(),
-            delay: Duration::ZERO,
+            queued_since: Instant::now(),
         }
     }
 
-    /// Call this after each request. `took` is its duration if the client has left.
-    pub fn note(&mut self, took: Option<Duration>, clock: &dyn Clock) {
-        match took {
-            Some(took) => self.delay += took,
-            None => *self = Departure::new(clock),
-        }
+    /// Call this for a request that has arrived just now.
+    pub fn note_arrival(&mut self) {
+        self.queued_since = Instant::now();
     }
 
-    /// Whether the next request has waited behind slow ones, or while this process was suspended.
+    /// Call this after each request, unless the client has left.
+    pub fn note_presence(&mut self, clock: &dyn Clock) {
+        self.suspended_ms = clock.suspended_ms();
+    }
+
+    /// Whether the next request may have waited behind slow ones, or while this process was suspended.
     pub fn is_held_up(&self, clock: &dyn Clock) -> bool {
         // The clock notices a suspension when it is read.
         clock.uptime();
-        self.delay >= HELD_UP || clock.suspended_ms() != self.suspended_ms
+        self.queued_since.elapsed() >= HELD_UP || clock.suspended_ms() != self.suspended_ms
     }
 }
