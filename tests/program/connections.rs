@@ -3,7 +3,7 @@
 
 use crate::support::client::{Client, fetch_request, frame};
 use crate::support::log::batch;
-use crate::support::{Start, TestFolder};
+use crate::support::{Start, TestFolder, tool};
 use ottla_base::record::BatchSpec;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -159,6 +159,25 @@ fn the_broker_stops_reading_requests_at_queued_max_request_bytes() {
     drop(greedy);
     assert!(is_answered(&mut modest));
     assert_eq!(modest.produce("t", 0, most()).unwrap().error_code, 0);
+}
+
+#[test]
+fn stored_passwords_do_not_count_towards_queued_max_request_bytes() {
+    let folder = TestFolder::make();
+    let broker = Start::on(&folder.join("data"))
+        .set("socket.request.max.bytes", "100000")
+        .set("queued.max.request.bytes", "100000")
+        .start();
+    let user = "u".repeat(2_000);
+    tool::ask(
+        broker.port,
+        &format!("configs --alter --user {user} --add-config SCRAM-SHA-256=[password=p]"),
+    );
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let most = batch("a", 1, 99_000, BatchSpec::default());
+    assert_eq!(client.produce("t", 0, most).unwrap().error_code, 0);
 }
 
 #[test]

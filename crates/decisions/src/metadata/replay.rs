@@ -169,7 +169,8 @@ impl Replay {
             MetadataRecord::UserScramCredential(record) => {
                 let user = (record.name.clone(), record.mechanism);
                 let credential = ScramCredential {
-                    salt: record.salt.clone(),
+                    // Copied, because it would keep its whole request in memory.
+                    salt: record.salt.to_vec().into(),
                     stored_key: record.stored_key.clone(),
                     server_key: record.server_key.clone(),
                     iterations: record.iterations,

@@ -26,9 +26,9 @@ struct Attempts {
 }
 
 impl Attempts {
-    fn new() -> Attempts {
+    fn new(held: usize) -> Attempts {
         Attempts {
-            least: usize::MAX,
+            least: held,
             pause: 0,
             left: 0,
         }
@@ -54,7 +54,9 @@ impl Attempts {
 
 /// Runs until `stop` changes, or ends early if the memory of the process cannot be measured on this system.
 pub async fn run(mut stop: watch::Receiver<bool>) {
-    let mut attempts = Attempts::new();
+    // Measured at once, because large requests may arrive before the first round.
+    let Some(at_start) = held_memory() else { return };
+    let mut attempts = Attempts::new(at_start);
     while timeout(EVERY, stop.wait_for(|stopping| *stopping)).await.is_err() {
         let Some(held) = held_memory() else { return };
         if attempts.is_due(held) {
@@ -70,7 +72,7 @@ mod tests {
 
     #[test]
     fn attempts_to_free_memory_become_rarer_if_they_free_nothing() {
-        let mut attempts = Attempts::new();
+        let mut attempts = Attempts::new(MARGIN);
         assert!(!attempts.is_due(MARGIN) && !attempts.is_due(2 * MARGIN));
         let held = 10 * MARGIN;
         let mut tries = Vec::new();
