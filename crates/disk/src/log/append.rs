@@ -230,6 +230,7 @@ impl Log {
                     break;
                 }
                 self.guarded(self.allow_gaps(writer))?;
+                writer.producers.last_gap = Some(end);
             }
             if batch.header.base_offset < end {
                 if !self.begins_inside(&batch.header) {

@@ -165,6 +165,9 @@ pub struct Producers {
     unreplicated: BTreeMap<Offset, Offset>,
     /// Verifications of transactions that are about to begin (KIP-890).
     pub verifications: Verifications,
+    /// Where the latest gap begins that this replica has copied. Producers that have not written since may have expired on the
+    /// leader, which has then compacted their last batches away. Their sequence numbers are too low here.
+    pub last_gap: Option<Offset>,
 }
 
 impl Producers {
@@ -284,7 +287,11 @@ impl Producers {
     pub fn expire(&mut self, now: Timestamp, silent_ms: i64) {
         self.verifications.expire(now, silent_ms);
         self.known.retain(|_, producer| {
-            producer.txn_first_offset.is_some() || now.saturating_sub(producer.last_append) < silent_ms
+            let mut last_active = producer.last_append;
+            if self.last_gap.is_some_and(|gap| producer.last_offset() < gap) {
+                last_active = last_active.min(producer.last_timestamp);
+            }
+            producer.txn_first_offset.is_some() || now.saturating_sub(last_active) < silent_ms
         });
     }
 

@@ -155,12 +155,15 @@ impl Producers {
             self.check_not_fenced(id, epoch)?;
             if !self.verifications.is_proven(id, judge.proof) {
                 if self.verifications.of(id).is_some_and(|known| known.was_withdrawn) {
-                    let message = "The transaction has to be verified again";
-                    return Err(Rejection::new(ErrorCode::NotEnoughReplicas, message));
+                    return Err(verify_again());
                 }
                 let message = "Record was not part of an ongoing transaction";
                 return Err(Rejection::new(ErrorCode::InvalidTxnState, message));
             }
+        } else if judge.origin == Some(Origin::Coordinator) && matches!(judge.proof, Proof::Guard(_)) {
+            // Other offsets have overtaken these during their verification, perhaps those of the next transaction. They have no
+            // sequence numbers that would tell.
+            return Err(verify_again());
         }
         match judge.origin {
             Some(Origin::Client) => self.check_first_sequence(header, judge),
@@ -198,6 +201,11 @@ impl Producers {
         let message = format!("Epoch of producer {id} is {epoch}, which is smaller than the last seen epoch {known}");
         Err(Rejection::new(ErrorCode::InvalidProducerEpoch, message))
     }
+}
+
+/// Producers repeat their request after this error.
+fn verify_again() -> Rejection {
+    Rejection::new(ErrorCode::NotEnoughReplicas, "The transaction has to be verified again")
 }
 
 impl Log {

@@ -204,6 +204,37 @@ fn a_hanging_transaction_is_aborted_only_if_its_producer_has_not_continued() {
 }
 
 #[test]
+fn offsets_whose_verification_is_late_do_not_join_the_next_transaction() {
+    let world = World::new();
+    let beginner = Beginner {
+        id: 5,
+        epoch: 0,
+        first_sequence: -1,
+        own_epochs: false,
+    };
+    let begin = || {
+        world
+            .log
+            .begin_verification(&beginner, NOW)
+            .unwrap()
+            .unwrap_or_default()
+    };
+    let write = |batch, proof| {
+        let how = How {
+            proof,
+            ..How::coordinator(0)
+        };
+        world.log.append(&batch, &how, NOW).err().map(|refusal| refusal.code)
+    };
+    let late = begin();
+    assert_eq!(write(transactional(5, 0, 0), begin()), None);
+    assert_eq!(write(marker(5, 0, false), Proof::Missing), None);
+    assert_eq!(write(transactional(5, 0, 0), begin()), None);
+    assert_eq!(write(transactional(5, 0, 0), late), Some(ErrorCode::NotEnoughReplicas));
+    assert_eq!(write(transactional(5, 0, 0), begin()), None);
+}
+
+#[test]
 fn a_transaction_can_only_begin_with_a_valid_verification() {
     let world = World::new();
     let begin = |epoch, first_sequence, own_epochs| {
@@ -349,4 +380,20 @@ fn open_transactions_remain_suspect_after_a_power_failure_until_a_start_has_chec
     world.log.markers_are_complete();
     world.restart();
     assert!(!world.log.may_lack_markers());
+}
+
+#[test]
+fn a_copy_of_a_compacted_log_does_not_renew_expired_producers() {
+    let mut world = World::new();
+    world.now += world.settings.producer_id_expiration_ms;
+    // Compaction has removed the second batch of producer 5.
+    for (producer, offset) in [(5, 0), (6, 2)] {
+        let mut bytes = produced(producer, 0, 0).to_vec();
+        bytes[..8].copy_from_slice(&i64::to_be_bytes(offset));
+        bytes[12..16].fill(0);
+        world.log.append_as_follower(&bytes.into(), 0, world.now).unwrap();
+    }
+    world.log.expire_producers(world.now);
+    assert_eq!(world.append(&produced(5, 0, 2)).unwrap().first_offset, 3);
+    assert!(world.append(&produced(6, 0, 0)).unwrap().duplicate);
 }
