@@ -232,6 +232,14 @@ impl Opening<'_> {
             self.raise_recovery_point(Some(stored));
             return Ok(());
         }
+        // Somebody has put deleted segments back. As in Kafka, only the checkpoint counts then.
+        if stored > claimed
+            && !self.how.replicated
+            && self.has_added_bytes(inventory)
+            && inventory.segments.contains_key(&stored)
+        {
+            return Ok(());
+        }
         let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
         let first_epoch = epochs.first().map(|first| first.start);
         if stored > claimed {

@@ -20,6 +20,11 @@ impl Opening<'_> {
         self.how.extent_at_stop.is_some_and(|had| bytes < had.bytes)
     }
 
+    /// Whether the log has more bytes than a clean shutdown has left.
+    pub(super) fn has_added_bytes(&self, inventory: &Inventory) -> bool {
+        self.how.clean && self.how.extent_at_stop.is_some_and(|had| inventory.bytes() > had.bytes)
+    }
+
     /// Whether this end offset is higher than the one with which the last process ended.
     pub(super) fn has_grown_to(&self, end: Offset) -> bool {
         self.how.extent_at_stop.is_some_and(|had| end > had.end)
@@ -70,11 +75,7 @@ impl Opening<'_> {
     /// Marks the log as doubtful if it has grown since a clean shutdown. Old files that were restored over it may hide
     /// that others have become shorter.
     pub(super) fn look_for_added_bytes(&mut self, inventory: &Inventory) -> io::Result<()> {
-        let closed = self
-            .how
-            .extent_at_stop
-            .filter(|_| self.how.clean && self.how.replicated);
-        if closed.is_some_and(|closed| inventory.bytes() > closed.bytes) {
+        if self.how.replicated && self.has_added_bytes(inventory) {
             self.warn("its files are larger than at the last shutdown".into());
             self.doubt(self.how.log_start..Offset::MAX)?;
         }

@@ -6,6 +6,7 @@ use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transacti
 use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
+use crate::storage::segment::Segment;
 use crate::storage::{checkpoint, meta_properties, partition_metadata};
 use ottla_base::record::batch::Batch;
 use ottla_base::system::TestFolder;
@@ -1152,6 +1153,7 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
 fn a_folder_without_a_topic_id_is_kept_after_a_kill_in_the_middle_of_a_write() {
     let broker = Broker::start();
     broker.create(0);
+    assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
     broker.fill(0, 3);
     let segment = broker.path("one/t-0/00000000000000000000.log");
     std::fs::write(&segment, [std::fs::read(&segment).unwrap(), vec![1; 20]].concat()).unwrap();
@@ -1205,7 +1207,7 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         // On other file systems, a kill cannot be told from a power failure.
         let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
-        let strays = if knows_mount { strays } else { 0 };
+        let strays = if knows_mount { strays } else { 1 };
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
 }
@@ -1223,6 +1225,18 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_the_checkpo
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
+}
+
+#[test]
+fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_no_checkpoint_names_it() {
+    let broker = Broker::start();
+    let made = broker
+        .dirs
+        .get_or_create(("t", 0), Uuid([9; 16]), Choice::FewestLogs, settings(), NOW);
+    drop(made.unwrap());
+    broker.fill(0, 3);
+    lose_power(&broker, "one", "t-0/partition.metadata");
+    assert_eq!(broker.restart(false).1.strays.len(), 1);
 }
 
 #[test]
@@ -1471,4 +1485,28 @@ fn a_log_dir_with_the_message_format_of_kafka_0_10_is_refused() {
         let locked = LogDirs::lock(&[folder.path().to_owned()], FilePool::new(50), Box::new(|| [1; 16]));
         assert_eq!(locked.is_err_and(|error| error.to_string().contains("0.11")), is_old);
     }
+}
+
+#[test]
+fn an_only_replica_keeps_expired_segments_that_are_put_back() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    let log = broker.dirs.get("t", 0).unwrap();
+    let saved = |segment: &Arc<Segment>| {
+        let path = broker.path(&format!("one/t-0/{:020}.log", segment.base_offset));
+        (std::fs::read(&path).unwrap(), path)
+    };
+    let saved: Vec<_> = log.segments().iter().map(saved).collect();
+    log.apply_retention(2 * NOW).unwrap();
+    assert_eq!(log.log_start(), 20);
+    drop(log);
+    assert!(broker.dirs.close_clean(1, 1, NOW).is_empty());
+    for (bytes, path) in saved {
+        std::fs::write(path, bytes).unwrap();
+    }
+    let (broker, _) = broker.restart(false).0.restart(true);
+    let log = broker.dirs.get("t", 0).unwrap();
+    assert_eq!(log.apply_retention(NOW).unwrap(), 0);
+    assert_eq!((log.log_start(), log.end_offset()), (0, 20));
 }
