@@ -35,6 +35,8 @@ pub struct LogDirs {
     table: RwLock<Table>,
     /// Held while offsets of all logs are collected for a checkpoint and written.
     pub(crate) keeping: Arc<Mutex<()>>,
+    /// Held while the lists of lost replicas are read and written again.
+    pub(crate) listing_losses: Mutex<()>,
     pub(crate) random: Random,
     /// Progress of the start: how many logs were found in the log dirs, and how many of them are open.
     pub(crate) found: AtomicUsize,
@@ -101,6 +103,7 @@ impl LogDirs {
             sealed: Arc::default(),
             table: RwLock::default(),
             keeping: Arc::default(),
+            listing_losses: Mutex::default(),
             random,
             found: AtomicUsize::new(0),
             opened: AtomicUsize::new(0),

@@ -291,6 +291,7 @@ impl LogDirs {
 
     /// Adds partitions to the list of lost replicas. They stay on it, even after a restart, until `settle_losses`.
     pub fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) -> io::Result<()> {
+        let _listing = self.listing_losses.lock();
         // Written to every dir, because any of them may be missing at the next start.
         let mut online = self.dirs.iter().filter(|dir| dir.is_online());
         online.try_for_each(|dir| losses::add(dir.path(), lost.iter().copied()).map(drop))
@@ -301,6 +302,7 @@ impl LogDirs {
         if settled.is_empty() {
             return Ok(());
         }
+        let _listing = self.listing_losses.lock();
         let mut online = self.dirs.iter().filter(|dir| dir.is_online());
         online.try_for_each(|dir| losses::settle(dir.path(), settled))
     }

@@ -34,8 +34,9 @@ pub struct Brokers {
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
-    /// The uptime before which no further batch is checked.
-    next_check: AtomicI64,
+    /// The uptime before which no further batch is checked, for partitions without and with followers in sync. Damage in the
+    /// former stays, and its consumers would take all turns.
+    next_checks: [AtomicI64; 2],
     pub(crate) placements: Placements,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
@@ -54,7 +55,7 @@ impl Brokers {
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
-            next_check: AtomicI64::new(i64::MIN),
+            next_checks: [i64::MIN; 2].map(AtomicI64::new),
             placements: Placements::new(own),
             throttles: Throttles::default(),
             topics: Topics::default(),
@@ -92,10 +93,10 @@ impl Brokers {
     }
 
     /// Whether a fetch may check this many bytes for damage now.
-    pub(crate) fn may_check(&self, bytes: u32) -> bool {
+    pub(crate) fn may_check(&self, bytes: u32, has_followers: bool) -> bool {
         let (now, mebibytes) = (self.now().0, i64::from(bytes.div_ceil(1 << 20)));
         let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS * mebibytes);
-        self.next_check
+        self.next_checks[usize::from(has_followers)]
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)
             .is_ok()
     }

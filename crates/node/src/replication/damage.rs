@@ -8,7 +8,7 @@ use crate::replication::brokers::Brokers;
 use crate::replication::partition::{Held, Partition};
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
-use ottla_base::record::header::BatchHeader;
+use ottla_base::record::header::{BatchHeader, MAGIC};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError};
@@ -138,7 +138,9 @@ impl Partition {
     /// Whether a consumer's fetch repeats a recent one, and the committed records in `range` are damaged.
     pub(crate) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
-        is_repeated && self.brokers.may_check(range.length) && self.finds_damage(log, offset, range)
+        is_repeated
+            && self.brokers.may_check(range.length, self.has_followers_in_sync())
+            && self.finds_damage(log, offset, range)
     }
 
     /// Whether the records in `range` are damaged, and another replica can take over. This reads them. A range that cannot be read
@@ -229,7 +231,7 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-/// Whether a batch in these bytes has a wrong checksum, or an impossible base offset or leader epoch. No checksum covers these fields.
+/// Whether a batch in these bytes has a wrong checksum, or an impossible format, base offset or leader epoch. No checksum covers these fields.
 /// Java's consumer fails in the middle of a response, so the damaged batch need not be the first one.
 fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
     let slice = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()).ok();
@@ -248,8 +250,12 @@ fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
     // The read returns at least one complete batch. Among the latest batches it does not look at the header.
     let has_no_header = !bytes.is_empty() && batches(&bytes).next().is_none();
     has_no_header
-        || batches(&bytes)
-            .any(|batch| !batch.is_intact() || has_wrong_epoch(&batch.header) || has_wrong_offset(&batch.header))
+        || batches(&bytes).any(|batch| {
+            batch.header.magic != MAGIC
+                || !batch.is_intact()
+                || has_wrong_epoch(&batch.header)
+                || has_wrong_offset(&batch.header)
+        })
 }
 
 #[cfg(test)]
@@ -324,6 +330,21 @@ mod tests {
             file.write_all_at(&[epoch], 15).unwrap();
             assert_eq!(is_damaged(&log, 0, 1_000), epoch != 3, "{epoch}");
         }
+    }
+
+    #[test]
+    fn a_wrong_magic_byte_is_damage() {
+        let (_folder, partition) = partition();
+        let log = partition.log();
+        fill(&log, 2).write_all_at(&[3], log.size() / 2 + 16).unwrap();
+        assert!(is_damaged(&log, 0, 1_000));
+    }
+
+    #[test]
+    fn checks_of_only_replicas_do_not_use_up_the_turns_of_others() {
+        let brokers = Brokers::new(1, Arc::new(ManualClock::at(0)));
+        let turns = [false, false, true, true].map(|has_followers| brokers.may_check(1, has_followers));
+        assert_eq!(turns, [true, false, true, false]);
     }
 
     #[test]

@@ -1510,3 +1510,18 @@ fn an_only_replica_keeps_expired_segments_that_are_put_back() {
     assert_eq!(log.apply_retention(NOW).unwrap(), 0);
     assert_eq!((log.log_start(), log.end_offset()), (0, 20));
 }
+
+#[test]
+fn two_threads_can_change_the_list_of_lost_replicas() {
+    let broker = Broker::start();
+    let [old, new] = [0..50, 50..100].map(|range| Vec::from_iter(range.map(|index| (TOPIC_ID, index))));
+    broker.dirs.remember_losses(&old).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| old.chunks(1).for_each(|one| broker.dirs.settle_losses(one).unwrap()));
+        new.chunks(1).for_each(|one| broker.dirs.remember_losses(one).unwrap());
+    });
+    assert_eq!(
+        Vec::from_iter(crate::log::losses::add(&broker.path("two"), []).unwrap()),
+        new
+    );
+}
