@@ -5,11 +5,16 @@ use crate::cluster::CONTROLLER;
 use crate::committers::{commit_request, committed};
 use crate::configs::{TOPIC, set_config_at};
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
-use crate::topics::{ALL as TOPICS, NUMBERS};
+use crate::topics::{ALL as TOPICS, NUMBERS, create};
 use ottla_base::system::simulated::net;
+use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
+use ottla_schema::delete_groups_request::DeleteGroupsRequest;
+use ottla_schema::delete_groups_response::DeleteGroupsResponse;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
+use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_schema::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
 use std::io;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -27,10 +32,17 @@ pub const ALL: &[Story] = &[
     story("deletion-outlasts-a-pause", CLUSTER, |stage| {
         Box::pin(deletion_outlasts_a_pause(stage))
     }),
+    story("share-deletion-outlasts-a-pause", CLUSTER, |stage| {
+        Box::pin(share_deletion_outlasts_a_pause(stage))
+    }),
     story("deletion-is-seen-at-once", CLUSTER, |stage| {
         Box::pin(deletion_is_seen_at_once(stage))
     }),
 ];
+
+/// A topic with so many partitions that it takes a while to delete their share states.
+const WIDE: &str = "wide";
+const WIDTH: i32 = 40;
 
 /// An administrator tries to purge a topic through broker 3, gives up, and sets the retention back through broker 1.
 async fn abandoned_config_change(stage: &Stage) {
@@ -123,4 +135,78 @@ fn waiting_fetch(max_wait_ms: i32) -> FetchRequest {
         }],
         ..Default::default()
     }
+}
+
+/// A coordinator is suspended while it deletes a share group. The administrator finishes that elsewhere, and creates the group again.
+async fn share_deletion_outlasts_a_pause(stage: &Stage) {
+    let mut client = Client::new("admin", WIDE);
+    create(WIDE, WIDTH, Vec::new()).await;
+    let old = rewind_share_group(&mut client).await;
+    let request = DeleteGroupsRequest {
+        groups_names: vec!["g".into()],
+    };
+    let mut connection = client.connect(old).await.expect("a connection");
+    let _ = connection.send(&request, 2, PATIENCE).await;
+    while count_share_offsets(&mut client, 1).await == 1 {}
+    let life = stage.cluster.life(old as u8).expect("a running broker");
+    life.stop();
+    sleep(Duration::from_secs(6)).await;
+    let new = client.coordinator("g", GROUP).await;
+    let _: io::Result<DeleteGroupsResponse> = client.ask(new, &request, 2).await;
+    rewind_share_group(&mut client).await;
+    life.go_on();
+    sleep(Duration::from_secs(10)).await;
+    let left = count_share_offsets(&mut client, WIDTH).await;
+    if left != WIDTH as usize {
+        stage
+            .history
+            .wrong(format_args!("only {left} offsets of the new group are left"));
+    }
+}
+
+/// Lets the group begin at offset 0 in all partitions, and returns its coordinator.
+async fn rewind_share_group(client: &mut Client) -> i32 {
+    let partition = |partition_index| alter::AlterShareGroupOffsetsRequestPartition {
+        partition_index,
+        start_offset: 0,
+    };
+    let request = alter::AlterShareGroupOffsetsRequest {
+        group_id: "g".into(),
+        topics: vec![alter::AlterShareGroupOffsetsRequestTopic {
+            topic_name: WIDE.into(),
+            partitions: (0..WIDTH).map(partition).collect(),
+        }],
+    };
+    loop {
+        let coordinator = client.coordinator("g", GROUP).await;
+        let answer: io::Result<AlterShareGroupOffsetsResponse> = client.ask(coordinator, &request, 0).await;
+        let topic = answer.ok().and_then(|mut answer| answer.responses.pop());
+        if topic.is_some_and(|topic| topic.partitions.iter().all(|partition| partition.error_code == 0)) {
+            return coordinator;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// How many of the first partitions have a start offset.
+async fn count_share_offsets(client: &mut Client, first: i32) -> usize {
+    let request = describe::DescribeShareGroupOffsetsRequest {
+        groups: vec![describe::DescribeShareGroupOffsetsRequestGroup {
+            group_id: "g".into(),
+            topics: Some(vec![describe::DescribeShareGroupOffsetsRequestTopic {
+                topic_name: WIDE.into(),
+                partitions: (0..first).collect(),
+            }]),
+        }],
+    };
+    let coordinator = client.coordinator("g", GROUP).await;
+    let answer: io::Result<DescribeShareGroupOffsetsResponse> = client.ask(coordinator, &request, 0).await;
+    let topics = answer
+        .into_iter()
+        .flat_map(|answer| answer.groups)
+        .flat_map(|group| group.topics);
+    let partitions = topics.flat_map(|topic| topic.partitions);
+    partitions
+        .filter(|partition| partition.error_code == 0 && partition.start_offset == 0)
+        .count()
 }
