@@ -22,6 +22,9 @@ use ottla_schema::{
 use std::collections::{BTreeMap, BTreeSet};
 
 const MIN_ISR: &str = "min.insync.replicas";
+/// Checking more resources in one request would delay elections for seconds, even if none of them changes.
+const MOST_RESOURCES: usize = 50_000;
+
 /// Result for one resource. Both APIs use it.
 struct ResourceResult {
     resource_type: i8,
@@ -34,6 +37,16 @@ struct ResourceChange<T> {
     resource_type: i8,
     resource_name: CompactString,
     change: T,
+}
+
+impl<T> ResourceChange<T> {
+    fn refused(self, refusal: Refusal) -> ResourceResult {
+        ResourceResult {
+            resource_type: self.resource_type,
+            resource_name: self.resource_name,
+            result: Err(refusal),
+        }
+    }
 }
 
 impl Controller {
@@ -113,6 +126,12 @@ impl Controller {
         validate_only: bool,
         alter: impl Fn(&ConfigResource, &T) -> Result<Vec<MetadataRecord>, Refusal>,
     ) -> Outcome<Vec<ResourceResult>> {
+        if wanted.len() > MOST_RESOURCES {
+            let refused = wanted
+                .into_iter()
+                .map(|resource| resource.refused(Refusal::bare(ErrorCode::PolicyViolation)));
+            return Outcome::of(Vec::new(), refused.collect());
+        }
         let mut counts: BTreeMap<(i8, CompactString), usize> = BTreeMap::new();
         for resource in &wanted {
             *counts
@@ -414,6 +433,22 @@ mod tests {
             world.beat(0, false, false);
             assert_eq!(world.image().partition(topic, 0).unwrap().leader, 0);
         }
+    }
+
+    #[test]
+    fn a_request_for_very_many_resources_is_refused_even_if_it_changes_nothing() {
+        let resource = |number: usize| incremental::AlterConfigsResource {
+            resource_type: 2,
+            resource_name: number.to_string().into(),
+            configs: Vec::new(),
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: (0..=MOST_RESOURCES).map(resource).collect(),
+            validate_only: true,
+        };
+        let reply =
+            World::with_brokers(1).run(|controller, _| controller.incremental_alter_configs(&Caller::any(1), &request));
+        assert_eq!(reply.responses[0].error_code, ErrorCode::PolicyViolation.code());
     }
 
     #[test]
