@@ -3,13 +3,15 @@
 
 use crate::support::client::{Client, fetch_request, frame};
 use crate::support::log::batch;
+use crate::support::transactional::Producer;
 use crate::support::{Start, TestFolder, tool};
 use ottla_base::record::BatchSpec;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
+use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use std::io;
 use std::io::Write;
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener};
 use std::time::Duration;
 
 const BROKER: i8 = 4;
@@ -317,4 +319,43 @@ fn many_connections_do_not_use_up_the_open_files_for_logs() {
         assert_eq!(answer.unwrap().error_code, 0, "partition {partition}");
     }
     drop(all);
+}
+
+#[test]
+fn a_commit_that_arrives_together_with_the_end_of_its_connection_ends_no_transaction() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let mut producer = Producer::begin(&mut client, "x");
+    assert_eq!(producer.add(&mut client, "t", 0), 0);
+    let late = EndTxnRequest {
+        transactional_id: "x".into(),
+        producer_id: producer.identity.0,
+        producer_epoch: producer.identity.1,
+        committed: true,
+    };
+    let mut old = Client::connect(broker.address()).unwrap();
+    broker.suspended(|| {
+        old.stream.write_all(&frame(&late, 1, 1)).unwrap();
+        old.stream.shutdown(Shutdown::Write).unwrap();
+    });
+    assert!(is_closed(&mut old));
+    assert_eq!(producer.end(&mut client, 1, false), 0);
+}
+
+#[test]
+fn a_huge_fetch_stops_waiting_when_its_client_has_left() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let mut request = fetch_request("t", 0, 0);
+    (request.max_wait_ms, request.min_bytes) = (i32::MAX, 1);
+    request.topics[0].partitions.resize(40_000, FetchPartition::default());
+    client.stream.write_all(&frame(&request, 4, 1)).unwrap();
+    client.stream.shutdown(Shutdown::Write).unwrap();
+    assert!(is_closed(&mut client));
 }

@@ -250,6 +250,18 @@ pub fn has_peer_closed(stream: &TcpStream) -> bool {
     matches!(polled, std::task::Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
+/// The same, but asks the system, because the runtime may not have heard of it yet.
+pub fn has_peer_just_closed(stream: &TcpStream) -> bool {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        if let Ok(ready) = poll(&mut [PollFd::new(stream, PollFlags::RDHUP)], Some(&Timespec::default())) {
+            return ready > 0;
+        }
+    }
+    has_peer_closed(stream)
+}
+
 /// Drops unsent data when the connection is closed, instead of keeping it until the other side has read it.
 pub fn forget_unsent(stream: &TcpStream) {
     // The call fails only if the connection is already closed. Then there is nothing to drop.

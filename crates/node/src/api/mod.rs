@@ -119,8 +119,10 @@ use ottla_base::system::{Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_schema::alter_configs_request::AlterConfigsRequest;
+use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::end_txn_request::EndTxnRequest;
+use ottla_schema::fetch_request::FetchRequest;
 use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::produce_request::ProduceRequest;
@@ -413,10 +415,11 @@ pub(crate) fn needs_its_client(frame: &[u8]) -> bool {
 }
 
 /// Whether a request can delete records once the controller gets it. If that takes long and the client leaves, it may do the job through
-/// another broker. The late request would then hit a new topic of the same name, or bring back an old config.
+/// another broker. The late request would then hit a new topic of the same name, or bring back an old config or assignment.
 pub(crate) fn does_harm_if_late(frame: &[u8]) -> bool {
     let keys = [
         DeleteTopicsRequest::KEY,
+        AlterPartitionReassignmentsRequest::KEY,
         AlterConfigsRequest::KEY,
         IncrementalAlterConfigsRequest::KEY,
     ];
@@ -432,6 +435,18 @@ pub(crate) fn is_outdated_without_client(frame: &[u8]) -> bool {
         EndTxnRequest::KEY,
     ];
     keys.iter().any(|key| frame.starts_with(&key.to_be_bytes())) || does_harm_if_late(frame)
+}
+
+/// Whether a request must not begin at all once its client has left. Before version 5, all transactions of a producer have the same
+/// epoch, and nothing shows whether the network has delayed the request.
+pub(crate) fn may_hit_next_transaction(frame: &[u8]) -> bool {
+    let keys = [TxnOffsetCommitRequest::KEY, EndTxnRequest::KEY];
+    Prefix::read(frame).is_some_and(|prefix| keys.contains(&prefix.key) && prefix.version < 5)
+}
+
+/// Whether a request holds so much memory, or waits for it, that it should not go on without its client.
+pub(crate) fn holds_much_memory(frame: &[u8]) -> bool {
+    frame.len() > HUGE_FRAME && (memory::is_needed(frame) || frame.starts_with(&FetchRequest::KEY.to_be_bytes()))
 }
 
 /// Memory limit for decoding a large Produce request on a thread that also serves other clients. It is enough for some

@@ -71,7 +71,7 @@ pub struct Connection {
     pub turns: Arc<Turns>,
 }
 
-/// How long a request that does harm if it is late may run without its client.
+/// How long a request may run without its client if it is huge, or does harm if it is late.
 const UNATTENDED: Duration = Duration::from_secs(2);
 
 /// Time limit for the whole login exchange.
@@ -285,7 +285,7 @@ impl Connection {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
-            if api::is_outdated_without_client(&frame) && departure.is_held_up(clock) && self.has_client_left() {
+            if departure.is_abandoned(&frame, self.stream.socket(), clock) {
                 return Ok(self.send(&mut unsent).await?);
             }
             self.place.used();
@@ -332,15 +332,12 @@ impl Connection {
                 self.send_all(&mut later).await?;
                 self.patiently(sleep(peer.silence())).await?;
             }
-            let has_left = self.has_client_left();
-            if !has_left {
-                departure.note_presence(clock);
-            }
+            departure.note_presence(self.stream.socket(), clock);
             // The response may wait and be sent together with the next one, unless requests of other clients could
             // delay the next one. If the client is gone, a failed write ends its requests, as in Kafka.
-            let free = self.budget.is_none() && later.is_empty() && !has_left;
+            let free = self.budget.is_none() && later.is_empty();
             let may_wait = free && send::is_small(&unsent.parts) && self.has_frame(incoming.buffer.as_ref());
-            if !may_wait && !unsent.is_empty() {
+            if (!may_wait || self.has_client_left()) && !unsent.is_empty() {
                 self.send(&mut unsent).await?;
             }
         }
@@ -455,7 +452,8 @@ impl Connection {
             unread::ANSWERS.has_room().await;
         }
         let needs_client = api::needs_its_client(&frame);
-        let mut leaving = api::does_harm_if_late(&frame).then(|| Box::pin(self.client_leaves()));
+        let ends_unattended = api::does_harm_if_late(&frame) || api::holds_much_memory(&frame);
+        let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));
         let mut handler = pin!(api::answer(&self.services, peer, frame));
         let measured = poll_fn(|task| {
             let has_left = leaving

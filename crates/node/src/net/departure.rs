@@ -1,7 +1,8 @@
 //! Notices requests that were held up until after their client had closed the connection.
 
+use crate::api;
 use ottla_base::clock::Clock;
-use ottla_base::system::Instant;
+use ottla_base::system::{Instant, TcpStream, has_peer_just_closed};
 use std::time::Duration;
 
 /// A client that closes its connection right after a request still expects it to be carried out.
@@ -29,13 +30,23 @@ impl Departure {
         self.queued_since = Instant::now();
     }
 
-    /// Call this after each request, unless the client has left.
-    pub fn note_presence(&mut self, clock: &dyn Clock) {
-        self.suspended_ms = clock.suspended_ms();
+    /// Call this after each request. A suspension no longer counts if the client is still there afterwards.
+    pub fn note_presence(&mut self, socket: &TcpStream, clock: &dyn Clock) {
+        let suspended_ms = clock.suspended_ms();
+        if suspended_ms != self.suspended_ms && !has_peer_just_closed(socket) {
+            self.suspended_ms = suspended_ms;
+        }
+    }
+
+    /// Whether this request must be dropped, because its client may have gone on through a new connection.
+    pub fn is_abandoned(&self, frame: &[u8], socket: &TcpStream, clock: &dyn Clock) -> bool {
+        let may_be_late =
+            api::may_hit_next_transaction(frame) || (api::is_outdated_without_client(frame) && self.is_held_up(clock));
+        may_be_late && has_peer_just_closed(socket)
     }
 
     /// Whether the next request may have waited behind slow ones, or while this process was suspended.
-    pub fn is_held_up(&self, clock: &dyn Clock) -> bool {
+    fn is_held_up(&self, clock: &dyn Clock) -> bool {
         // The clock notices a suspension when it is read.
         clock.uptime();
         self.queued_since.elapsed() >= HELD_UP || clock.suspended_ms() != self.suspended_ms

@@ -185,6 +185,10 @@ pub fn has_peer_closed(stream: &TcpStream) -> bool {
     stream.incoming.state.lock().ended
 }
 
+pub fn has_peer_just_closed(stream: &TcpStream) -> bool {
+    has_peer_closed(stream)
+}
+
 impl TcpStream {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.addresses[0])
