@@ -9,6 +9,7 @@ use ottla_base::record::BatchSpec;
 use ottla_schema::api_versions_request::ApiVersionsRequest;
 use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use std::io;
 use std::io::Write;
 use std::net::{Shutdown, TcpListener};
@@ -358,4 +359,35 @@ fn a_huge_fetch_stops_waiting_when_its_client_has_left() {
     client.stream.write_all(&frame(&request, 4, 1)).unwrap();
     client.stream.shutdown(Shutdown::Write).unwrap();
     assert!(is_closed(&mut client));
+}
+
+#[test]
+fn a_commit_is_dropped_even_if_most_of_its_delay_was_before_its_client_left() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut producer = Client::connect(broker.address()).unwrap();
+    assert_eq!(producer.create_topic("t", 1, &[]).unwrap(), 0);
+    producer.await_leaders().unwrap();
+    let fetch = |max_wait_ms| {
+        let request = FetchRequest {
+            max_wait_ms,
+            min_bytes: 1,
+            ..fetch_request("t", 0, 0)
+        };
+        frame(&request, 4, 1)
+    };
+    let requests = [
+        fetch(1_100),
+        fetch(60_000),
+        frame(&OffsetCommitRequest::default(), 8, 1),
+    ];
+    let mut leaving = Client::connect(broker.address()).unwrap();
+    leaving.stream.write_all(&requests.concat()).unwrap();
+    assert!(is_answered(&mut leaving));
+    leaving.stream.shutdown(Shutdown::Write).unwrap();
+    producer
+        .produce("t", 0, batch("a", 1, 10, BatchSpec::default()))
+        .unwrap();
+    assert!(is_answered(&mut leaving));
+    assert!(is_closed(&mut leaving));
 }

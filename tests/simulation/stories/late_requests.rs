@@ -13,7 +13,6 @@ use ottla_schema::delete_groups_response::DeleteGroupsResponse;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
-use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_schema::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
 use std::io;
 use std::time::Duration;
@@ -23,12 +22,7 @@ pub const ALL: &[Story] = &[
     story("abandoned-config-change", CLUSTER, |stage| {
         Box::pin(abandoned_config_change(stage))
     }),
-    story("abandoned-commits", CLUSTER, |stage| {
-        Box::pin(abandoned_commits(stage, 0))
-    }),
-    story("abandoned-commits-behind-a-fetch", CLUSTER, |stage| {
-        Box::pin(abandoned_commits(stage, 700))
-    }),
+    story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
     story("deletion-outlasts-a-pause", CLUSTER, |stage| {
         Box::pin(deletion_outlasts_a_pause(stage))
     }),
@@ -60,11 +54,8 @@ async fn abandoned_config_change(stage: &Stage) {
 }
 
 /// Commits queue up in a connection while the coordinator waits for a follower. The consumer closes it, and commits through a new one.
-/// A part of their delay may come from a fetch that ends while the consumer is still there.
-async fn abandoned_commits(stage: &Stage, fetch_ms: i32) {
+async fn abandoned_commits(stage: &Stage) {
     let mut client = Client::new("consumer", NUMBERS.name);
-    committed(&mut client, "g").await;
-    stage.let_lead(1).await;
     committed(&mut client, "g").await;
     let coordinator = client.coordinator("g", GROUP).await;
     let (Ok(mut old), Ok(mut new)) = (client.connect(coordinator).await, client.connect(coordinator).await) else {
@@ -73,7 +64,6 @@ async fn abandoned_commits(stage: &Stage, fetch_ms: i32) {
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
         net::cut(from, to);
     }
-    let _ = old.send(&waiting_fetch(fetch_ms), 11, PATIENCE).await;
     for offset in 1..=20 {
         let _ = old.send(&commit_request("g", offset), 8, PATIENCE).await;
     }
@@ -120,19 +110,6 @@ fn deletion(topic: &str) -> DeleteTopicsRequest {
     DeleteTopicsRequest {
         topic_names: vec![topic.into()],
         timeout_ms: 3_000,
-        ..Default::default()
-    }
-}
-
-fn waiting_fetch(max_wait_ms: i32) -> FetchRequest {
-    FetchRequest {
-        max_wait_ms,
-        min_bytes: 1_000_000,
-        topics: vec![FetchTopic {
-            topic: NUMBERS.name.into(),
-            partitions: vec![FetchPartition::default()],
-            ..Default::default()
-        }],
         ..Default::default()
     }
 }
