@@ -151,11 +151,8 @@ impl Log {
             partition: &self.name,
             now,
         };
-        let change = match header
-            .has_producer_id()
-            .then(|| writer.producers.check(&batch, &judge))
-            .transpose()?
-        {
+        let check = || self.check_producer(writer, &batch, &judge, settings);
+        let change = match header.has_producer_id().then(check).transpose()? {
             Some(Verdict::Duplicate(written)) => {
                 return Ok(Appended {
                     first_offset: written.first_offset(),
@@ -251,6 +248,25 @@ impl Log {
             last = Some(batch.header.last_offset());
         }
         Ok(last)
+    }
+
+    fn check_producer(
+        &self,
+        writer: &mut Writer,
+        batch: &Batch<'_>,
+        judge: &Judge<'_>,
+        settings: &LogSettings,
+    ) -> Result<Verdict, Rejection> {
+        let producers = &mut writer.producers;
+        producers.check(batch, judge).or_else(|rejection| {
+            let expired_at = judge.now.saturating_sub(settings.producer_id_expiration_ms);
+            if rejection.code == ErrorCode::OutOfOrderSequenceNumber
+                && producers.forget_outdated(&batch.header, self.cleaned_to(), expired_at)
+            {
+                return producers.check(batch, judge);
+            }
+            Err(rejection)
+        })
     }
 
     /// Whether the leader's first batch begins below the log start offset. That happens because DeleteRecords can cut

@@ -165,8 +165,7 @@ pub struct Producers {
     unreplicated: BTreeMap<Offset, Offset>,
     /// Verifications of transactions that are about to begin (KIP-890).
     pub verifications: Verifications,
-    /// Where the latest gap begins that this replica has copied. Producers that have not written since may have expired on the
-    /// leader, which has then compacted their last batches away. Their sequence numbers are too low here.
+    /// Where the latest gap begins that this replica has copied.
     pub last_gap: Option<Offset>,
 }
 
@@ -287,12 +286,20 @@ impl Producers {
     pub fn expire(&mut self, now: Timestamp, silent_ms: i64) {
         self.verifications.expire(now, silent_ms);
         self.known.retain(|_, producer| {
-            let mut last_active = producer.last_append;
-            if self.last_gap.is_some_and(|gap| producer.last_offset() < gap) {
-                last_active = last_active.min(producer.last_timestamp);
-            }
-            producer.txn_first_offset.is_some() || now.saturating_sub(last_active) < silent_ms
+            producer.txn_first_offset.is_some() || now.saturating_sub(producer.last_append) < silent_ms
         });
+    }
+
+    /// Forgets the producer of a batch that skips sequence numbers, if an earlier leader may have let it expire and then compacted the
+    /// batches with these numbers away. Returns whether it did.
+    pub fn forget_outdated(&mut self, header: &BatchHeader, cleaned_to: Option<Offset>, expired_at: Timestamp) -> bool {
+        let is_outdated = self.get(header.producer_id).is_some_and(|known| {
+            (header.producer_epoch, header.base_sequence) > (known.epoch, known.last_sequence())
+                && known.txn_first_offset.is_none()
+                && known.last_timestamp <= expired_at
+                && Some(known.last_offset()) < self.last_gap.max(cleaned_to)
+        });
+        is_outdated && self.known.remove(&header.producer_id).is_some()
     }
 
     pub fn clock_was_set(&mut self, step: ClockStep) {

@@ -383,7 +383,7 @@ fn open_transactions_remain_suspect_after_a_power_failure_until_a_start_has_chec
 }
 
 #[test]
-fn a_copy_of_a_compacted_log_does_not_renew_expired_producers() {
+fn an_expired_producer_may_skip_the_sequence_numbers_that_a_copy_of_a_compacted_log_lacks() {
     let mut world = World::new();
     world.now += world.settings.producer_id_expiration_ms;
     // Compaction has removed the second batch of producer 5.
@@ -394,6 +394,10 @@ fn a_copy_of_a_compacted_log_does_not_renew_expired_producers() {
         world.log.append_as_follower(&bytes.into(), 0, world.now).unwrap();
     }
     world.log.expire_producers(world.now);
+    assert!(world.append(&produced(5, 0, 0)).unwrap().duplicate);
     assert_eq!(world.append(&produced(5, 0, 2)).unwrap().first_offset, 3);
-    assert!(world.append(&produced(6, 0, 0)).unwrap().duplicate);
+    assert!(
+        world.append(&produced(6, 0, 2)).is_err(),
+        "no gap follows its last batch"
+    );
 }
