@@ -106,6 +106,7 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
     let _reservation = (!wanted.is_empty())
         .then(|| coordinators.sharing.reserve(group))
         .transpose()?;
+    let term = coordinators.sharing.term(&coordinators.groups, group);
     let state_epoch = change_partitions(coordinators, group, PartitionsChange::BeginReset(wanted))
         .await?
         .epoch;
@@ -120,10 +121,8 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
                     state_epoch,
                     start_offset,
                 };
-                running.push((
-                    offset,
-                    spawn(async move { sharing.states.ask_since(began, &key, operation).await }),
-                ));
+                let asking = async move { sharing.states.ask_since(began, &key, operation).await };
+                running.push((offset, spawn(term.clone().limit(asking))));
             }
             for (offset, task) in running {
                 if let Err(error) = task.await.unwrap_or_else(|_| Err(ErrorCode::UnknownServerError.into())) {
@@ -132,11 +131,6 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
             }
         }
     }
-    change_partitions(
-        coordinators,
-        group,
-        PartitionsChange::Initialized(partitions_of(offsets)),
-    )
-    .await
-    .map(drop)
+    let done = PartitionsChange::Initialized(partitions_of(offsets));
+    term.limit(change_partitions(coordinators, group, done)).await.map(drop)
 }

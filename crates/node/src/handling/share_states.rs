@@ -3,16 +3,13 @@
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, LeaderEpoch, PartitionId, Uuid};
+use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, PartitionsChange, SharePartitions};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation};
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 
 /// A request of another broker to the share coordinators on this one.
 pub struct StateRequest<'a> {
@@ -76,26 +73,8 @@ pub async fn delete_states(
 ) -> Result<BTreeMap<Uuid, Result<(), ShareError>>, ShareError> {
     let has_work = topics.as_ref().is_none_or(|topics| !topics.is_empty());
     let _reservation = has_work.then(|| coordinators.sharing.reserve(group)).transpose()?;
-    // Nothing fences a deletion. Once another broker may coordinate the group, it could hit a new group of that name.
-    let began = term(coordinators, group);
-    let mut deleting = pin!(delete_topics(coordinators, group, topics));
-    poll_fn(|task| {
-        if term(coordinators, group) != began {
-            return Poll::Ready(Err(ErrorCode::NotCoordinator.into()));
-        }
-        deleting.as_mut().poll(task)
-    })
-    .await
-}
-
-/// Changes when the group gets a new coordinator, or this process was suspended and may not know that yet.
-fn term(coordinators: &Coordination, group: &str) -> (Option<LeaderEpoch>, i64) {
-    let (image, groups) = (coordinators.image(), &coordinators.groups);
-    let index = groups.partition_of(&image, group);
-    let epoch = index.and_then(|index| Some(image.topic(groups.topic())?.partition(index)?.leader_epoch));
-    // The clock notices a suspension when it is read.
-    coordinators.clock.uptime();
-    (epoch, coordinators.clock.suspended_ms())
+    let term = coordinators.sharing.term(&coordinators.groups, group);
+    term.limit(delete_topics(coordinators, group, topics)).await
 }
 
 async fn delete_topics(

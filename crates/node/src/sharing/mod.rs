@@ -11,6 +11,7 @@ mod initializing;
 mod partition;
 mod sessions;
 mod state_client;
+mod term;
 
 pub use fetching::{FetchLimits, Source, fetch};
 pub use partition::{Lease, Storing};
