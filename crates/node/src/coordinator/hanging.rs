@@ -256,6 +256,8 @@ impl Hanging {
             Err(ErrorCode::CoordinatorLoadInProgress) => Look::TooEarly,
             _ if !can_hang => Look::Over,
             Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
+            // It has ended while its coordinator was asked.
+            Ok(Fate::Unknown) if self.unchanged(open).is_none() => Look::Over,
             Ok(Fate::Unknown) => {
                 open.abandoned_by = Some(unended.producer);
                 Look::Pending
