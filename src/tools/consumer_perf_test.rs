@@ -7,6 +7,7 @@ use crate::tools::ended::Ended;
 use crate::tools::numbers::{fixed, megabytes};
 use crate::tools::options::Options;
 use crate::tools::{date, properties, say};
+use ottla_base::clock::milliseconds;
 use ottla_base::java_regex;
 use ottla_base::system;
 use ottla_base::system::Instant;
@@ -161,6 +162,7 @@ impl<'o> Test<'o> {
         if interval <= 0 {
             return Err(Ended::failed("Reporting interval must be greater than 0."));
         }
+        consumer.time_to_prepare = milliseconds(patience.min(i32::MAX.into()));
         // When the last record arrived. The timeout counts from there, not from the start of the test.
         let mut consumed = system::date();
         while self.read.records < wanted && system::date() - consumed <= patience {

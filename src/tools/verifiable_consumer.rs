@@ -11,7 +11,7 @@ use compact_str::CompactString;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Instant;
-use ottla_base::types::Offset;
+use ottla_base::types::{LeaderEpoch, Offset};
 use ottla_remote::client::consumer::Position;
 use ottla_remote::client::consumer::chunk::Arrived;
 use ottla_remote::client::consumer::settings::ConsumerSettings;
@@ -29,6 +29,8 @@ const AT_ONCE: u64 = 500;
 
 /// Time limit of a single poll.
 const POLL: Duration = Duration::from_secs(1);
+/// A poll may take this long if it has to join the group.
+const TIME_TO_PREPARE: Duration = Duration::from_secs(10);
 
 /// The records of a single poll. They all come from one partition.
 #[derive(Default)]
@@ -41,6 +43,7 @@ struct Came {
     count: u64,
     first: Offset,
     last: Offset,
+    last_epoch: LeaderEpoch,
     /// Events about single records, for `--verbose`.
     shown: Vec<Json>,
 }
@@ -126,6 +129,7 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
     let most = u64::try_from(most).unwrap_or(u64::MAX);
     let (is_verbose, commits) = (arguments.has("--verbose"), !arguments.has("--enable-autocommit"));
     consumer.subscribe(&[topic])?;
+    consumer.time_to_prepare = TIME_TO_PREPARE;
     let mut consumed = 0;
     while consumed < most {
         let mut came = Came::default();
@@ -142,7 +146,7 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
         came.shown.iter().for_each(say);
         came.tell();
         // Continue after the last counted record, so that other consumers can read those beyond the limit.
-        consumer.seek(&came.topic, came.partition, came.last + 1);
+        consumer.seek(&came.topic, came.partition, came.last + 1, came.last_epoch);
         if commits {
             tell_of_commit(consumer.commit().await, &came);
         }
@@ -163,7 +167,7 @@ impl Came {
         self.all += 1;
         if self.count < wanted {
             self.count += 1;
-            self.last = offset;
+            (self.last, self.last_epoch) = (offset, arrived.leader_epoch);
             if is_verbose {
                 self.shown.push(of_record(arrived));
             }

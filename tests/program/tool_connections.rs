@@ -150,3 +150,21 @@ fn a_tool_reports_an_advertised_address_that_it_cannot_reach() {
     .map(|line| Trying::start(line, &at(broker.port)));
     tools.iter_mut().for_each(|tool| tool.warns(&expected));
 }
+
+#[test]
+fn a_producer_without_retries_loses_nothing_when_its_login_expires() {
+    let folder = TestFolder::make();
+    let broker = users::broker(&folder.join("data"))
+        .set("connections.max.reauth.ms", "3000")
+        .start();
+    let mut admin = users::come(broker.address(), "admin");
+    assert_eq!(admin.create_topic("t", 1, &[]).unwrap(), 0);
+    let file = folder.join("client.properties");
+    let login =
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password=admin-secret;";
+    let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}");
+    std::fs::write(&file, properties).unwrap();
+    let line = "verifiable-producer --topic t --max-messages 5 --throughput 1 --command-config";
+    let output = tool::ask(broker.port, &format!("{line} {}", file.display()));
+    assert_eq!(output.matches("producer_send_success").count(), 5, "{output}");
+}

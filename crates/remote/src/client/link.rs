@@ -1,6 +1,6 @@
 //! A connection to one broker, with the request versions that the broker supports.
 
-use crate::client::settings::ClientSettings;
+use crate::client::settings::{ClientSettings, Login};
 use crate::client::trouble::{Step, watch};
 use crate::peers::connection::Connection;
 use ottla_base::config::voters::Address;
@@ -17,6 +17,8 @@ pub struct Link {
     serves: Vec<ApiVersion>,
     /// Maximum time without data after a request.
     patience: Duration,
+    /// For another login when the first one is about to expire (KIP-368).
+    login: Option<(Login, Address)>,
 }
 
 impl Link {
@@ -42,6 +44,7 @@ impl Link {
             connection,
             serves,
             patience: settings.request_patience,
+            login: settings.login.clone().map(|login| (login, address.clone())),
         })
     }
 
@@ -65,6 +68,11 @@ impl Link {
     /// Like `ask`, but uses no version above `last`, and leaves the response undecoded.
     pub async fn ask_up_to(&mut self, last: i16, request: &dyn AnyRequest) -> Option<io::Result<AnyAnswer>> {
         let version = self.common(request.key(), (request.versions().0, last))?;
+        if let Some((login, address)) = self.login.as_ref().filter(|_| self.connection.is_stale())
+            && let Err(error) = Box::pin(login.prove(&mut self.connection, &address.host, self.patience)).await
+        {
+            return Some(Err(error));
+        }
         Some(self.connection.ask(request, version, self.patience).await)
     }
 }

@@ -61,6 +61,8 @@ pub struct Client {
     /// The address that was set with `know`.
     known: Option<(NodeId, Address)>,
     open: Vec<(Address, Link)>,
+    /// How often `prefer_another_broker` was called.
+    turn: usize,
 }
 
 impl Client {
@@ -71,6 +73,7 @@ impl Client {
             brokers: Vec::new(),
             active_controller: None,
             known: None,
+            turn: 0,
             open: Vec::new(),
         }
     }
@@ -82,6 +85,7 @@ impl Client {
             brokers: self.brokers.clone(),
             active_controller: self.active_controller,
             known: self.known.clone(),
+            turn: self.turn,
             open: Vec::new(),
         }
     }
@@ -89,6 +93,12 @@ impl Client {
     /// Sets the address of a node. It takes precedence over the cluster's metadata.
     pub fn know(&mut self, node: NodeId, address: Address) {
         self.known = Some((node, address));
+    }
+
+    /// Call this if the metadata was wrong. Its broker may be cut off from the controllers.
+    pub fn prefer_another_broker(&mut self) {
+        self.open.clear();
+        self.turn += 1;
     }
 
     /// Maximum time for a call, including all attempts.
@@ -305,6 +315,8 @@ impl Client {
             .chain(told.filter(|address| !given.contains(address)))
             .cloned()
             .collect();
+        let first = self.turn.checked_rem(all.len()).unwrap_or(0);
+        all.rotate_left(first);
         all.sort_by_key(|address| !self.open.iter().any(|(open, _)| open == address));
         all
     }

@@ -141,6 +141,11 @@ impl Connection {
         self.until.is_some_and(|until| Instant::now() > until)
     }
 
+    /// Whether the other side has closed the connection.
+    pub fn is_closed(&self) -> bool {
+        system::has_peer_just_closed(self.stream.socket())
+    }
+
     /// APIs and versions that the other node supports.
     pub async fn versions(&mut self, patience: Duration) -> io::Result<ApiVersionsResponse> {
         let request = ApiVersionsRequest {

@@ -221,6 +221,7 @@ impl Printing {
     /// Polls until the command is over. The output is flushed after each poll, so that a reader of the pipe sees
     /// records at once.
     async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+        consumer.time_to_prepare = FOREVER;
         while !self.is_over && !self.has_all(consumer) {
             let patience = if self.ends.is_some() { LOOK } else { FOREVER };
             consumer

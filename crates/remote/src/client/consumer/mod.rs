@@ -27,7 +27,7 @@ use crate::client::failure::Failure;
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp};
+use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use ottla_schema::fetch_response::PartitionData;
 use ottla_schema::metadata_response::MetadataResponse;
 use ottla_schema::writer::Records;
@@ -76,6 +76,8 @@ enum Subscription {
 /// A partition that the consumer reads.
 struct Partition {
     topic: CompactString,
+    /// `None` until the metadata has named it.
+    topic_id: Option<Uuid>,
     index: i32,
     /// `None` until the metadata names one, and again after an error of that broker.
     leader: Option<NodeId>,
@@ -140,6 +142,11 @@ pub struct Consumer {
     learned: Option<Instant>,
     /// Whether the metadata turned out to be incomplete or wrong. It is then updated after the retry backoff.
     stale: bool,
+    /// Whether a broker that the metadata names as a leader has contradicted it.
+    is_misled: bool,
+    /// How long `poll` may take to join the group and to find positions, even beyond its deadline. Callers with short deadlines set
+    /// this, because an interrupted step has to begin again.
+    pub time_to_prepare: Duration,
     /// Time of the last automatic commit, whether or not it succeeded.
     committed: Instant,
     /// Where the records of the latest `poll` began.
@@ -166,6 +173,8 @@ impl Consumer {
             counted: None,
             learned: None,
             stale: true,
+            is_misled: false,
+            time_to_prepare: Duration::ZERO,
             committed: Instant::now(),
             polled_from: None,
             changes: Vec::new(),
@@ -178,6 +187,7 @@ impl Consumer {
         self.partitions.push(Partition {
             topic: topic.into(),
             index,
+            topic_id: None,
             leader: None,
             leader_epoch: -1,
             read_epoch: -1,
@@ -238,15 +248,14 @@ impl Consumer {
         })
     }
 
-    /// Continues to read this partition at the given offset.
-    pub fn seek(&mut self, topic: &str, index: i32, offset: Offset) {
+    /// Continues to read this partition at the given offset. `read_epoch` is the leader epoch of the record before it.
+    pub fn seek(&mut self, topic: &str, index: i32, offset: Offset, read_epoch: LeaderEpoch) {
         let is_it = |known: &CompactString, other: i32| known == topic && other == index;
         self.chunks.retain(|chunk| !is_it(&chunk.topic, chunk.partition));
         for partition in &mut self.partitions {
             if is_it(&partition.topic, partition.index) {
-                if partition.position.replace(offset) != Some(offset) {
-                    partition.read_epoch = -1;
-                }
+                partition.position = Some(offset);
+                partition.read_epoch = read_epoch;
                 partition.next = offset;
             }
         }
@@ -255,7 +264,7 @@ impl Consumer {
     /// Goes back to before the records of the latest `poll`, because they could not be processed. They are not committed then.
     pub fn undo_poll(&mut self) {
         if let Some(from) = self.polled_from.take() {
-            self.seek(&from.topic, from.partition, from.offset);
+            self.seek(&from.topic, from.partition, from.offset, from.read_epoch);
         }
     }
 
@@ -270,7 +279,7 @@ impl Consumer {
             if let Some(member) = &self.member {
                 member.polled();
             }
-            match timeout_at(until, self.prepare()).await {
+            match timeout_at(until.max(Instant::now() + self.time_to_prepare), self.prepare()).await {
                 // No broker answers now. Like Kafka's consumer, this one waits as long as its caller does.
                 Ok(Err(failure)) if failure.code == ErrorCode::RequestTimedOut => {}
                 Ok(prepared) => prepared?,
@@ -333,7 +342,7 @@ impl Consumer {
         }
         let age = self.learned.map(|learned| learned.elapsed());
         let is_due = age.is_none_or(|age| {
-            if self.stale {
+            if self.stale || self.is_misled {
                 age > self.settings.retry_backoff
             } else {
                 age > self.settings.metadata_max_age
@@ -379,6 +388,10 @@ impl Consumer {
                 Some(topics)
             }
         };
+        if std::mem::take(&mut self.is_misled) {
+            self.stale = true;
+            self.client.prefer_another_broker();
+        }
         let told = self.client.metadata("metadata", asked, create).await?;
         self.learned = Some(Instant::now());
         self.stale = told.topics.iter().any(|topic| topic.error_code != 0);
@@ -401,6 +414,15 @@ impl Consumer {
                 .topics
                 .iter()
                 .find(|topic| topic.name.as_ref() == Some(&partition.topic));
+            if let Some(topic) = topic.filter(|topic| topic.error_code == 0)
+                && partition
+                    .topic_id
+                    .replace(topic.topic_id)
+                    .is_some_and(|id| id != topic.topic_id)
+            {
+                // The epochs of a new topic begin again.
+                partition.read_epoch = -1;
+            }
             let found = topic.and_then(|topic| {
                 let mut partitions = topic.partitions.iter();
                 partitions.find(|found| found.partition_index == partition.index)
@@ -502,8 +524,8 @@ impl Consumer {
         }
         match ErrorCode::from_code(told.error_code) {
             ErrorCode::None => partition.is_confirmed = true,
-            // Usually retention has removed the records at this position.
-            ErrorCode::OffsetOutOfRange => {
+            // Usually retention has removed the records at this position. A former leader just does not have them.
+            ErrorCode::OffsetOutOfRange if !(0..partition.read_epoch).contains(&partition.leader_epoch) => {
                 partition.position = None;
                 partition.read_epoch = -1;
                 partition.start = self.settings.reset.start(topic, index, offset)?;
@@ -514,7 +536,7 @@ impl Consumer {
             }
             _ => {
                 partition.leader = None;
-                self.stale = true;
+                self.is_misled = true;
                 return Ok(());
             }
         }

@@ -74,7 +74,7 @@ impl Consumer {
                 Some(end) if end.error_code == 0 => partition.confirm(end, self.settings.reset)?,
                 _ => {
                     partition.leader = None;
-                    self.stale = true;
+                    self.is_misled = true;
                 }
             }
         }

@@ -92,7 +92,10 @@ impl Sender {
     /// An error means that the connection is lost.
     async fn step(&self, link: &mut Option<Link>, flying: &mut VecDeque<Flying>) -> io::Result<()> {
         let settings = &self.shared.settings;
-        let may_send = flying.len() < settings.in_flight;
+        // A request into such a connection would be lost for good with `acks=0` or `retries=0`.
+        link.take_if(|link| flying.is_empty() && (link.connection.is_stale() || link.connection.is_closed()));
+        let is_expiring = !flying.is_empty() && link.as_ref().is_some_and(|link| link.connection.is_stale());
+        let may_send = flying.len() < settings.in_flight && !is_expiring;
         let mut due = None;
         if may_send {
             due = self.shared.state.lock().due(self.broker, settings);
