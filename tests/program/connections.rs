@@ -1,8 +1,8 @@
 //! Connection limits: the number and rate of connections for the whole broker, a listener or an address, and which
 //! connection is closed to make room for a broker. Also pipelined requests.
 
-use crate::support::client::{Client, fetch_request, frame};
-use crate::support::log::batch;
+use crate::support::client::{Client, fetch_request, frame, produce_request};
+use crate::support::log::{batch, numbered};
 use crate::support::transactional::Producer;
 use crate::support::{Start, TestFolder, tool};
 use ottla_base::record::BatchSpec;
@@ -323,7 +323,7 @@ fn many_connections_do_not_use_up_the_open_files_for_logs() {
 }
 
 #[test]
-fn a_commit_that_arrives_together_with_the_end_of_its_connection_ends_no_transaction() {
+fn a_request_that_arrives_with_the_end_of_its_connection_does_not_change_a_transaction() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
     let mut client = Client::connect(broker.address()).unwrap();
@@ -337,12 +337,27 @@ fn a_commit_that_arrives_together_with_the_end_of_its_connection_ends_no_transac
         producer_epoch: producer.identity.1,
         committed: true,
     };
-    let mut old = Client::connect(broker.address()).unwrap();
-    broker.suspended(|| {
-        old.stream.write_all(&frame(&late, 1, 1)).unwrap();
-        old.stream.shutdown(Shutdown::Write).unwrap();
-    });
-    assert!(is_closed(&mut old));
+    let is_dropped = |request: &[u8]| {
+        let mut old = Client::connect(broker.address()).unwrap();
+        broker.suspended(|| {
+            old.stream.write_all(request).unwrap();
+            old.stream.shutdown(Shutdown::Write).unwrap();
+        });
+        is_closed(&mut old)
+    };
+    assert!(is_dropped(&frame(&late, 1, 1)));
+    let spec = BatchSpec {
+        transactional: true,
+        ..numbered(producer.identity, 0)
+    };
+    let [plain, mut transactional] =
+        [BatchSpec::default(), spec].map(|spec| produce_request(-1, "t", 0, batch("a", 1, 10, spec)));
+    transactional.transactional_id = Some("x".into());
+    for version in [3, 8, 9, 11] {
+        assert!(is_dropped(&frame(&transactional, version, 1)), "{version}");
+        assert!(!is_dropped(&frame(&plain, version, 1)), "{version}");
+    }
+    assert_eq!(client.offset_for("t", 0, -1).unwrap(), (0, 4));
     assert_eq!(producer.end(&mut client, 1, false), 0);
 }
 

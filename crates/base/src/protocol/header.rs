@@ -46,6 +46,12 @@ pub fn client_id(reader: &mut Reader, flexible: bool) -> Result<Option<CompactSt
     Ok(header.client_id)
 }
 
+/// The rest of a request after its client id. This decodes nothing else.
+pub fn after_client_id(frame: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = frame.get(8..)?.split_first_chunk()?;
+    rest.get(usize::try_from(i16::from_be_bytes(*length)).unwrap_or(0)..)
+}
+
 /// Begins a response. The header of an ApiVersions response never has tagged fields, because a client must be able to
 /// read it before it knows the broker's versions. `room` is the expected size of the body, and is only used to reserve
 /// memory.

@@ -437,11 +437,17 @@ pub(crate) fn is_outdated_without_client(frame: &[u8]) -> bool {
     keys.iter().any(|key| frame.starts_with(&key.to_be_bytes())) || does_harm_if_late(frame)
 }
 
-/// Whether a request must not begin at all once its client has left. Before version 5, all transactions of a producer have the same
+/// Whether a request must not begin at all once its client has left. In these versions, all transactions of a producer have the same
 /// epoch, and nothing shows whether the network has delayed the request.
 pub(crate) fn may_hit_next_transaction(frame: &[u8]) -> bool {
-    let keys = [TxnOffsetCommitRequest::KEY, EndTxnRequest::KEY];
-    Prefix::read(frame).is_some_and(|prefix| keys.contains(&prefix.key) && prefix.version < 5)
+    match Prefix::read(frame).map(|prefix| (prefix.key, prefix.version)) {
+        Some((TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY, ..=4)) => true,
+        // The transactional id follows the client id. Its length is -1 if there is none.
+        Some((ProduceRequest::KEY, 3..=8)) => matches!(header::after_client_id(frame), Some([0..=0x7f, ..])),
+        // Here, the number of tagged fields comes first, and the length is 0 if there is no id.
+        Some((ProduceRequest::KEY, 9..=11)) => matches!(header::after_client_id(frame), Some([0, 1..=0xff, ..])),
+        _ => false,
+    }
 }
 
 /// Whether a request holds so much memory, or waits for it, that it should not go on without its client.
