@@ -179,6 +179,9 @@ pub struct Queue {
     pub in_flight: usize,
     /// Set after a failure. Nothing is sent before this time, or while other batches are in flight.
     paused: Option<Instant>,
+    /// Whether the partition has a batch with the current producer id. Until then it accepts any sequence number, so the second batch
+    /// could overtake a first one that is refused.
+    pub has_delivered: bool,
     next_order: u64,
     /// Sequence number of the first record in the next batch that is numbered.
     next_sequence: i64,
@@ -195,6 +198,7 @@ impl Queue {
             open: None,
             in_flight: 0,
             paused: None,
+            has_delivered: false,
             next_order: 0,
             next_sequence: 0,
         }
@@ -249,6 +253,7 @@ impl Queue {
             // Batches in flight may fail, too, and must then be sent again in their order.
             Some(_) if self.in_flight > 0 => None,
             Some(until) => Some(due.max(until)),
+            None if self.in_flight > 0 && self.next_sequence > 0 && !self.has_delivered => None,
             None => Some(due),
         }
     }
@@ -303,7 +308,7 @@ impl Queue {
 
     /// Starts again at sequence number 0, for a new producer id.
     pub fn renumber(&mut self) {
-        self.next_sequence = 0;
+        (self.next_sequence, self.has_delivered) = (0, false);
     }
 
     /// Removes batches that have waited since before this time.
@@ -347,6 +352,7 @@ mod tests {
             open.builder.push(1, None, Some(b"v"), &[]);
             open.marks.push(*mark);
         }
+        queue.has_delivered = true;
         queue
     }
 
@@ -395,6 +401,11 @@ mod tests {
         assert_eq!(queue.numbered(), 0);
         queue.renumber();
         assert_eq!(sent(&mut take(&mut queue).unwrap()), (11, 0));
+        assert!(
+            take(&mut queue).is_none(),
+            "the first batch of a producer id goes alone"
+        );
+        queue.has_delivered = true;
         assert_eq!(sent(&mut take(&mut queue).unwrap()), (12, 1));
     }
 
@@ -406,6 +417,7 @@ mod tests {
             open.builder.push(1, Some(b"k"), Some(&[mark]), &[(b"h", None)]);
             open.marks.push(mark.into());
         }
+        queue.has_delivered = true;
         let mut whole = take(&mut queue).unwrap();
         whole.bytes(None, Compression::of(record::Codec::Gzip), false);
         queue.in_flight -= 1;

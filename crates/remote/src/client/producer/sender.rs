@@ -316,6 +316,7 @@ impl Sender {
         };
         if let Some(queue) = state.queues.get_mut(index) {
             queue.in_flight -= 1;
+            queue.has_delivered |= outcome.is_ok();
         }
         Some(SettledBatch {
             topic,
