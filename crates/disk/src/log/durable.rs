@@ -2,6 +2,7 @@
 //! a clean shutdown.
 
 use crate::log::replica::{Log, Writer, half_done, segment_of};
+use crate::log::start;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_base::record::validate::Rejection;
@@ -188,6 +189,13 @@ impl Log {
         self.snapshot_producers(&mut writer, end)?;
         drop(writer);
         self.flush_files(end, now)?;
+        // A follower has not flushed its log start offset, and after a clean stop the folder overrules the checkpoint.
+        if segments
+            .first()
+            .is_some_and(|first| first.base_offset < self.log_start())
+        {
+            start::flush(&self.folder)?;
+        }
         // Spares the next start from searching this segment for aborted transactions.
         if let Some(active) = segments.last() {
             active.txn_index.file.flush()?;

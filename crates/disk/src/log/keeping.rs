@@ -66,7 +66,12 @@ const CLEANED: (&str, OffsetOf) = (checkpoint::CLEANER_OFFSETS, |hosted| hosted.
 impl LogDirs {
     /// Deletes old segments of all logs.
     pub fn apply_retention(&self, now: Timestamp) -> Vec<FailedDir> {
-        self.each(|hosted| hosted.log.apply_retention(now).map(|_| ()))
+        self.each(|hosted| {
+            if hosted.log.cleaning.defer_retention() {
+                return Ok(());
+            }
+            hosted.log.apply_retention(now).map(|_| ())
+        })
     }
 
     /// Flushes closed segments, and the active ones if `flush.ms` has passed.

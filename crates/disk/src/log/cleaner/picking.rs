@@ -42,6 +42,9 @@ impl Dirty {
             // The next attempt would fail in the same way.
             Err(CleanError::Damaged { .. }) => self.log.cleaning.rest_until(Timestamp::MAX),
         }
+        if self.log.cleaning.take_deferred_retention() && self.log.usable().is_ok() {
+            self.log.apply_retention(now)?;
+        }
         done
     }
 }

@@ -16,6 +16,8 @@ pub struct Cleaning {
     rests_until: AtomicI64,
     /// Whether a cleaner has reserved the log.
     busy: AtomicBool,
+    /// Whether retention waits for the end of the current round.
+    owes_retention: AtomicBool,
     /// How often the log was truncated. A cleaner that started before the last truncation must not replace any
     /// segments.
     cuts: AtomicU64,
@@ -30,6 +32,7 @@ impl Default for Cleaning {
             cleaned_to: AtomicI64::new(NEVER),
             rests_until: AtomicI64::new(Timestamp::MIN),
             busy: AtomicBool::new(false),
+            owes_retention: AtomicBool::new(false),
             cuts: AtomicU64::new(0),
             copies: AtomicUsize::new(0),
         }
@@ -59,6 +62,18 @@ impl Cleaning {
     pub(crate) fn grab(&self, now: Timestamp) -> bool {
         let may_begin = now >= self.rests_until.load(Ordering::Acquire) && self.copies.load(Ordering::Acquire) == 0;
         may_begin && !self.busy.swap(true, Ordering::AcqRel)
+    }
+
+    /// Returns whether a cleaner is at work, and will apply retention afterwards. A deleted segment would void its round, and a log
+    /// whose rounds never end would keep all others from being compacted.
+    pub(crate) fn defer_retention(&self) -> bool {
+        let is_busy = self.busy.load(Ordering::Acquire);
+        self.owes_retention.store(is_busy, Ordering::Relaxed);
+        is_busy
+    }
+
+    pub(crate) fn take_deferred_retention(&self) -> bool {
+        self.owes_retention.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn let_go(&self) {

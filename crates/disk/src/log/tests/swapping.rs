@@ -303,3 +303,15 @@ fn a_move_to_another_log_dir_fails_at_a_wrong_base_offset() {
     let moving = broker.dirs.moves().remove(0);
     assert!((0..10).any(|_| broker.dirs.copy_some(&moving, 1 << 20, NOW).is_err()));
 }
+
+#[test]
+fn retention_waits_for_the_end_of_a_round() {
+    let broker = tables();
+    let dirty = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
+    let log = broker.dirs.get("t", i32::from(&**dirty.name() == "t-1")).unwrap();
+    log.delete_records(20).unwrap();
+    assert!(broker.dirs.apply_retention(NOW).is_empty());
+    assert!(log.size() > 0);
+    dirty.clean(&LIMITS, &Free, NOW).unwrap();
+    assert_eq!(log.size(), 0);
+}
