@@ -237,7 +237,13 @@ impl Deliveries {
     /// `sent` is the time of the request that has acquired the record.
     fn deliver(&mut self, count: i16, broker: i32, sent: Instant) -> Option<String> {
         self.highest_count = self.highest_count.max(count);
-        self.latest = self.latest.max(Some((Instant::now(), count)));
+        // A response that waits for its acknowledgements to be stored can outlast its locks, and arrive after the next delivery.
+        if !self
+            .latest
+            .is_some_and(|(arrived, later)| arrived > sent && later > count)
+        {
+            self.latest = self.latest.max(Some((Instant::now(), count)));
+        }
         if count > DELIVERY_LIMIT {
             return Some(format!("has the delivery count {count}"));
         }
