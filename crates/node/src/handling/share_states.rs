@@ -10,6 +10,11 @@ use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// If one state takes longer to delete, this broker may be cut off, and may no longer coordinate the group when the network is back.
+const LONGEST_DELETION: Duration = Duration::from_secs(3);
 
 /// A request of another broker to the share coordinators on this one.
 pub struct StateRequest<'a> {
@@ -86,6 +91,12 @@ async fn delete_topics(
     let (mut results, mut deleted) = (BTreeMap::new(), BTreeSet::new());
     for (topic_id, partitions) in found.partitions {
         let result = delete_topic(coordinators, group, topic_id, partitions).await;
+        if result
+            .as_ref()
+            .is_err_and(|error| error.code == ErrorCode::NotCoordinator)
+        {
+            return Err(ErrorCode::NotCoordinator.into());
+        }
         deleted.extend(result.is_ok().then_some(topic_id));
         results.insert(topic_id, result);
     }
@@ -100,11 +111,12 @@ async fn delete_topic(
     partitions: BTreeSet<PartitionId>,
 ) -> Result<(), ShareError> {
     for index in partitions {
-        coordinators
-            .sharing
-            .states
-            .ask(&ShareKey::new(group, topic_id, index), StateOperation::Delete)
-            .await?;
+        let key = ShareKey::new(group, topic_id, index);
+        let deleting = timeout(
+            LONGEST_DELETION,
+            coordinators.sharing.states.ask(&key, StateOperation::Delete),
+        );
+        deleting.await.map_err(|_| ErrorCode::NotCoordinator)??;
     }
     Ok(())
 }
