@@ -71,7 +71,7 @@ impl Controller {
             .iter()
             .map(|topic| self.partition_count(topic))
             .fold(0, i64::saturating_add);
-        if partitions > MAX_RECORDS_PER_COMMAND as i64 {
+        if partitions > MAX_RECORDS_PER_COMMAND as i64 || topics.len() > MAX_RECORDS_PER_COMMAND {
             let message = "Excessively large number of partitions per request.";
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }

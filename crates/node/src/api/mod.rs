@@ -122,6 +122,7 @@ use ottla_schema::alter_configs_request::AlterConfigsRequest;
 use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::end_txn_request::EndTxnRequest;
+use ottla_schema::envelope_request::EnvelopeRequest;
 use ottla_schema::fetch_request::FetchRequest;
 use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
@@ -452,7 +453,12 @@ pub(crate) fn may_hit_next_transaction(frame: &[u8]) -> bool {
 
 /// Whether a request holds so much memory, or waits for it, that it should not go on without its client.
 pub(crate) fn holds_much_memory(frame: &[u8]) -> bool {
-    frame.len() > HUGE_FRAME && (memory::is_needed(frame) || frame.starts_with(&FetchRequest::KEY.to_be_bytes()))
+    match Prefix::read(frame).map(|prefix| prefix.key) {
+        // A broker that gives up a forwarded request sends the next one at once, so they would pile up in the controller.
+        Some(EnvelopeRequest::KEY) => frame.len() > LARGE_FRAME,
+        Some(FetchRequest::KEY) => frame.len() > HUGE_FRAME,
+        _ => frame.len() > HUGE_FRAME && memory::is_needed(frame),
+    }
 }
 
 /// Memory limit for decoding a large Produce request on a thread that also serves other clients. It is enough for some
