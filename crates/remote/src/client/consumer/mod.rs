@@ -144,6 +144,8 @@ pub struct Consumer {
     stale: bool,
     /// Whether a broker that the metadata names as a leader has contradicted it.
     is_misled: bool,
+    /// How long a leader may take to check positions, while no other partition is read. It doubles if that was too short.
+    time_to_check: Duration,
     /// How long `poll` may take to join the group and to find positions, even beyond its deadline. Callers with short deadlines set
     /// this, because an interrupted step has to begin again.
     pub time_to_prepare: Duration,
@@ -174,6 +176,7 @@ impl Consumer {
             learned: None,
             stale: true,
             is_misled: false,
+            time_to_check: Duration::from_secs(1),
             time_to_prepare: Duration::ZERO,
             committed: Instant::now(),
             polled_from: None,
@@ -388,12 +391,12 @@ impl Consumer {
                 Some(topics)
             }
         };
-        if std::mem::take(&mut self.is_misled) {
-            self.stale = true;
+        // It stays set if this call is interrupted, because its broker may hang.
+        if std::mem::replace(&mut self.is_misled, true) {
             self.client.prefer_another_broker();
         }
         let told = self.client.metadata("metadata", asked, create).await?;
-        self.learned = Some(Instant::now());
+        (self.learned, self.is_misled) = (Some(Instant::now()), false);
         self.stale = told.topics.iter().any(|topic| topic.error_code != 0);
         for topic in &told.topics {
             if ErrorCode::from_code(topic.error_code) == ErrorCode::InvalidTopicException {

@@ -7,7 +7,11 @@ use crate::client::failure::Failure;
 use compact_str::CompactString;
 use ottla_base::system;
 use ottla_schema::metadata_response::MetadataResponse;
-use tokio::time::sleep;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long a rebalance waits for the commit of the partitions that are given up.
+const LAST_COMMIT: Duration = Duration::from_secs(8);
 
 impl Consumer {
     /// Sets `must_join` if the subscribed topics have changed or, for the leader of a classic group, their numbers of
@@ -88,9 +92,16 @@ impl Consumer {
     }
 
     async fn commit_before_others_read(&mut self) {
-        if self.settings.auto_commit.is_some() {
-            // If the commit fails, the new owners read some records again.
-            let _ = self.commit().await;
+        // If the commit fails, the new owners read some records again.
+        let _ = timeout(LAST_COMMIT, self.commit_automatically()).await;
+    }
+
+    /// Commits if automatic commits are on, and repeats that while the coordinator moves or loads.
+    async fn commit_automatically(&mut self) {
+        while self.settings.auto_commit.is_some()
+            && self.commit().await.is_err_and(|failure| is_retriable(failure.code))
+        {
+            sleep(self.settings.retry_backoff).await;
         }
     }
 
@@ -111,11 +122,7 @@ impl Consumer {
 
     /// Commits once more if automatic commits are on, and leaves the group. The caller sets a time limit.
     pub(super) async fn take_leave(&mut self) {
-        if self.settings.auto_commit.is_some() {
-            while self.commit().await.is_err_and(|failure| is_retriable(failure.code)) {
-                sleep(self.settings.retry_backoff).await;
-            }
-        }
+        self.commit_automatically().await;
         if let Some(member) = &mut self.member {
             member.leave(&mut self.client).await;
         }

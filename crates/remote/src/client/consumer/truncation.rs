@@ -13,6 +13,7 @@ use ottla_schema::offset_for_leader_epoch_request::{
 };
 use ottla_schema::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderEpochResponse};
 use std::collections::BTreeMap;
+use tokio::time::timeout;
 
 impl Partition {
     /// Whether the last record that was read came from an earlier leader, and the current one has not confirmed it.
@@ -61,7 +62,11 @@ impl Consumer {
         };
         let last = OffsetForLeaderEpochRequest::LAST_VERSION;
         let answer = self.client.ask_leader(last, "offsetForLeaderEpoch", leader, &request);
-        let answer: OffsetForLeaderEpochResponse = match answer.await {
+        let answer = timeout(self.time_to_check, answer).await.unwrap_or_else(|_| {
+            self.time_to_check *= 2;
+            Err(Failure::lost())
+        });
+        let answer: OffsetForLeaderEpochResponse = match answer {
             Err(failure) if failure.code == ErrorCode::NetworkException => {
                 self.lose(leader);
                 return Ok(());
