@@ -140,13 +140,12 @@ impl FoundFolder {
         }
     }
 
-    /// For a folder without a topic id: whether it may hold another topic, because its size differs from that of this topic's log when
-    /// the last process ended, or because a crash has left no note of that log. Kafka sets every such folder aside.
-    fn is_unproven(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
-        let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
+    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process ended.
+    fn has_other_size(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let Some(had) = self.extent_at_stop(key, topic_id) else {
-            return Ok(bytes > 0 && !self.dir.last_stop.clean && !self.checkpoints.topic_ids.contains_key(key));
+            return Ok(false);
         };
+        let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
         // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
         let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;
         Ok(bytes != had.bytes && !has_last_write)
@@ -527,7 +526,7 @@ impl LogDirs {
         let is_alone = || !catalogue.is_replicated(&found.topic, found.partition);
         if let Some(id) = known
             && told.is_none()
-            && (found.had_other_topic(&key, id) || (is_alone() && found.is_unproven(&key, id)?))
+            && (found.had_other_topic(&key, id) || (is_alone() && found.has_other_size(&key, id)?))
         {
             known = None;
         }

@@ -1153,7 +1153,6 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
 fn a_folder_without_a_topic_id_is_kept_after_a_kill_in_the_middle_of_a_write() {
     let broker = Broker::start();
     broker.create(0);
-    assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
     broker.fill(0, 3);
     let segment = broker.path("one/t-0/00000000000000000000.log");
     std::fs::write(&segment, [std::fs::read(&segment).unwrap(), vec![1; 20]].concat()).unwrap();
@@ -1207,7 +1206,7 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         // On other file systems, a kill cannot be told from a power failure.
         let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
-        let strays = if knows_mount { strays } else { 1 };
+        let strays = if knows_mount { strays } else { 0 };
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
 }
@@ -1225,18 +1224,6 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_the_checkpo
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
-}
-
-#[test]
-fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_no_checkpoint_names_it() {
-    let broker = Broker::start();
-    let made = broker
-        .dirs
-        .get_or_create(("t", 0), Uuid([9; 16]), Choice::FewestLogs, settings(), NOW);
-    drop(made.unwrap());
-    broker.fill(0, 3);
-    lose_power(&broker, "one", "t-0/partition.metadata");
-    assert_eq!(broker.restart(false).1.strays.len(), 1);
 }
 
 #[test]
