@@ -33,6 +33,7 @@ pub struct Client {
     pub patience: Duration,
     /// The port of the listener that it uses.
     pub port: u16,
+    pub produce_version: i16,
 }
 
 impl Client {
@@ -44,6 +45,7 @@ impl Client {
             topic: topic.into(),
             patience: PATIENCE,
             port: PORT,
+            produce_version: 12,
         }
     }
 

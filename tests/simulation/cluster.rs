@@ -90,6 +90,11 @@ const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.snapshot.update.records.per.snapshot", "20"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.initialize.retry.interval.ms", "3000"),
+    ("group.min.session.timeout.ms", "3000"),
+    ("group.consumer.min.session.timeout.ms", "3000"),
+    ("group.consumer.session.timeout.ms", "3000"),
+    ("group.consumer.min.heartbeat.interval.ms", "500"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
     ("group.initial.rebalance.delay.ms", "0"),
     // With the default of 30 s, few processes would live long enough to apply retention or to write all checkpoints.
     ("log.initial.task.delay.ms", "2000"),

@@ -5,7 +5,7 @@ use crate::cluster::losses;
 use crate::history::History;
 use crate::topics::NUMBERS;
 use ottla_base::system::Instant;
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::{chance, net};
 use ottla_schema::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -33,30 +33,35 @@ impl Committer {
         // The last offset that was sent, and the last one that was acknowledged.
         let (mut tried, mut done) = (0, -1);
         let mut before = losses();
+        // Commits that the network may deliver after later ones. They set the offset back, as in Kafka.
+        let mut delayed = Vec::new();
         while !*stop.borrow() {
             tried += 1;
-            let committed = self.commit(&mut client, tried).await;
+            let code = self.commit(&mut client, tried).await;
+            if code.is_none() && net::has_lost_packets() {
+                delayed.push(tried);
+            }
             if before != losses() {
                 // A single node may have lost commits that it had not flushed.
                 (before, done) = (losses(), -1);
-            } else if committed {
+            } else if code == Some(0) {
                 done = tried;
                 self.history.note(format_args!("{} is at {done}", self.group));
             }
             if chance::once_in(4) {
-                self.check(&mut client, done, tried).await;
+                self.check(&mut client, done, tried, &delayed).await;
             }
             sleep(Duration::from_millis(chance::below(1_000))).await;
         }
         let done = if before == losses() { done } else { -1 };
-        self.check(&mut client, done, tried).await;
+        self.check(&mut client, done, tried, &delayed).await;
     }
 
     /// Commits the given number of offsets, and retries each until it is acknowledged.
     pub async fn commit_often(self, times: i64) {
         let mut client = Client::new(&self.group, NUMBERS.name);
         for offset in 1..=times {
-            while !self.commit(&mut client, offset).await {
+            while self.commit(&mut client, offset).await != Some(0) {
                 sleep(Duration::from_millis(100)).await;
             }
         }
@@ -66,11 +71,11 @@ impl Committer {
 
     /// Checks the committed offset. A former coordinator may return old offsets until it learns that it was replaced,
     /// so the check is repeated. Nothing is committed meanwhile: a lost commit would stay lost.
-    async fn check(&self, client: &mut Client, done: i64, tried: i64) {
+    async fn check(&self, client: &mut Client, done: i64, tried: i64, delayed: &[i64]) {
         let (until, before) = (Instant::now() + PATIENCE, losses());
         loop {
             let found = committed(client, &self.group).await;
-            if (done..=tried).contains(&found) || before != losses() {
+            if (done..=tried).contains(&found) || delayed.contains(&found) || before != losses() {
                 return;
             }
             let group = &self.group;
@@ -83,15 +88,16 @@ impl Committer {
         }
     }
 
-    async fn commit(&self, client: &mut Client, offset: i64) -> bool {
+    async fn commit(&self, client: &mut Client, offset: i64) -> Option<i16> {
         let coordinator = client.coordinator(&self.group, GROUP).await;
-        let request = commit_request(&self.group, offset);
-        let answer: Result<OffsetCommitResponse, _> = client.ask(coordinator, &request, 8).await;
-        let code = answer
-            .ok()
-            .and_then(|answer| Some(answer.topics.first()?.partitions.first()?.error_code));
-        code == Some(0)
+        send_commit(client, coordinator, &commit_request(&self.group, offset)).await
     }
+}
+
+/// Returns the error code, or `None` without a response.
+pub async fn send_commit(client: &mut Client, coordinator: i32, request: &OffsetCommitRequest) -> Option<i16> {
+    let answer: OffsetCommitResponse = client.ask(coordinator, request, 9).await.ok()?;
+    Some(answer.topics.first()?.partitions.first()?.error_code)
 }
 
 pub fn commit_request(group: &str, offset: i64) -> OffsetCommitRequest {
@@ -113,21 +119,25 @@ pub fn commit_request(group: &str, offset: i64) -> OffsetCommitRequest {
 pub async fn committed(client: &mut Client, group: &str) -> i64 {
     loop {
         let coordinator = client.coordinator(group, GROUP).await;
-        let request = OffsetFetchRequest {
-            group_id: group.into(),
-            topics: Some(vec![OffsetFetchRequestTopic {
-                name: NUMBERS.name.into(),
-                partition_indexes: vec![0],
-            }]),
-            require_stable: true,
-            ..Default::default()
-        };
-        let answer: Result<OffsetFetchResponse, _> = client.ask(coordinator, &request, 7).await;
-        let found = answer.ok().filter(|answer| answer.error_code == 0);
-        let found = found.and_then(|answer| answer.topics.into_iter().next()?.partitions.into_iter().next());
-        match found {
-            Some(found) if found.error_code == 0 => return found.committed_offset,
-            _ => sleep(Duration::from_millis(100)).await,
+        match fetch_offset(client, coordinator, group, 0).await {
+            Some(offset) => return offset,
+            None => sleep(Duration::from_millis(100)).await,
         }
     }
+}
+
+/// Asks once for the committed offset of a partition of `NUMBERS`.
+pub async fn fetch_offset(client: &mut Client, coordinator: i32, group: &str, index: i32) -> Option<i64> {
+    let request = OffsetFetchRequest {
+        group_id: group.into(),
+        topics: Some(vec![OffsetFetchRequestTopic {
+            name: NUMBERS.name.into(),
+            partition_indexes: vec![index],
+        }]),
+        require_stable: true,
+        ..Default::default()
+    };
+    let answer: OffsetFetchResponse = client.ask(coordinator, &request, 7).await.ok()?;
+    let found = answer.topics.first()?.partitions.first()?;
+    (answer.error_code == 0 && found.error_code == 0).then_some(found.committed_offset)
 }

@@ -1,7 +1,7 @@
 //! Causes random faults, usually several at the same time.
 
 use crate::admins::Admin;
-use crate::cluster::{Cluster, brokers, is_alone, nodes};
+use crate::cluster::{CLIENTS, Cluster, brokers, is_alone, nodes};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
 use crate::damage::{Damage, take_copy};
@@ -30,6 +30,7 @@ enum Kind {
     CleanStop,
     Standstill,
     Cut,
+    LostPackets,
     ReturnAlone,
     Damage,
     FullDisk,
@@ -42,7 +43,7 @@ enum Kind {
     RivalCandidate,
 }
 
-const KINDS: [Kind; 16] = [
+const KINDS: [Kind; 17] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -50,6 +51,7 @@ const KINDS: [Kind; 16] = [
     Kind::CleanStop,
     Kind::Standstill,
     Kind::Cut,
+    Kind::LostPackets,
     Kind::ReturnAlone,
     Kind::Damage,
     Kind::FullDisk,
@@ -62,7 +64,7 @@ const KINDS: [Kind; 16] = [
 ];
 
 /// The kinds for `Focus::Quorum`.
-const KINDS_OF_QUORUM: [Kind; 10] = [
+const KINDS_OF_QUORUM: [Kind; 11] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -70,6 +72,7 @@ const KINDS_OF_QUORUM: [Kind; 10] = [
     Kind::CleanStop,
     Kind::Standstill,
     Kind::Cut,
+    Kind::LostPackets,
     Kind::ControllersLosePower,
     Kind::ChangedVoters,
     Kind::RivalCandidate,
@@ -192,6 +195,7 @@ impl Faults {
             Kind::CleanStop => self.stop_cleanly(any_node).await,
             Kind::Standstill => self.stand_still(any_node).await,
             Kind::Cut => self.cut().await,
+            Kind::LostPackets => self.lose_packets(any(&[any_node, CLIENTS])).await,
             Kind::ReturnAlone => self.come_back_alone().await,
             Kind::Damage => self.damage(self.weak).await,
             Kind::ControllersLosePower => self.controllers_lose_power().await,
@@ -479,6 +483,15 @@ impl Faults {
         sleep(up_to(10_000)).await;
         net::mend_all();
         self.history.note("links are mended");
+    }
+
+    /// Lets single connections stall, so that requests arrive after their sender has repeated them on another one.
+    async fn lose_packets(&self, host: HostId) {
+        self.history.note(format_args!("{host} loses packets"));
+        net::lose_packets(host, true);
+        sleep(up_to(6_000)).await;
+        net::lose_packets(host, false);
+        sleep(Duration::from_millis(net::LONGEST_STALL_MS)).await;
     }
 
     /// Restarts a broker that has lost records while it can reach the controller but not the replicas that have them.

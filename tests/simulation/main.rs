@@ -24,6 +24,7 @@ mod flips;
 mod history;
 mod late;
 mod log_dirs;
+mod members;
 mod movers;
 mod queues;
 mod quorum_checks;

@@ -10,6 +10,7 @@ use crate::controllers::{Membership, Voters};
 use crate::faults::Faults;
 use crate::history::History;
 use crate::log_dirs;
+use crate::members::Group;
 use crate::movers::Mover;
 use crate::queues;
 use crate::queues::Queue;
@@ -20,7 +21,7 @@ use crate::stories::{CLUSTER, FULL_STOP, Layout, OUTAGE, Story};
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
-use crate::transactions::{Transactional, Written};
+use crate::transactions::{Epochs, Transactional, Written};
 use crate::wiretap;
 use crate::writers::{Writer, write_to_all};
 use ottla_base::system::simulated::{chance, disk, hosts};
@@ -35,7 +36,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing_subscriber::filter::LevelFilter;
 
-const TRANSACTIONAL: i32 = 2;
+/// The protocol of each transactional producer.
+const TRANSACTIONAL: [Epochs; 3] = [Epochs::OnePerTransaction, Epochs::OnePerTransaction, Epochs::Shared];
 const GROUPS: i32 = 2;
 /// Time limit for clients to finish after the last fault.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -233,6 +235,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     clients.change_configs(seed, &history, &stopping);
     let (leave, leaving) = watch::channel(false);
     let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
+    let group = clients.start_group(&history, &stopping);
     // Runs on the clients' host, so that it survives faults until it is aborted.
     let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
@@ -256,6 +259,9 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
         history.waited_for(format_args!("{busy:?} still wait, long after all is well"));
         return Admin::new(history).describe().await;
     };
+    if timeout(PATIENCE, group.judge()).await.is_err() {
+        history.waited_for("the last member of the group does not get all partitions");
+    }
     if !judge(&history, &transactions).await {
         return;
     }
@@ -319,13 +325,15 @@ impl Clients {
             Focus::Partitions | Focus::Flips => usize::MAX,
             Focus::Quorum => 1,
         };
-        for number in (0..TRANSACTIONAL).take(most) {
+        for (number, epochs) in TRANSACTIONAL.into_iter().enumerate().take(most) {
             let writer = Transactional {
                 name: format!("t{number}"),
                 history: history.clone(),
             };
             clients.busy.insert(writer.name.clone());
-            clients.transactional.spawn(own.own(writer.run(stopping.clone())));
+            clients
+                .transactional
+                .spawn(own.own(writer.run(epochs, stopping.clone())));
         }
         // The first partition has two writers.
         let written = all_partitions().filter(|partition| partition.topic != &PARTS);
@@ -384,6 +392,16 @@ impl Clients {
             7.. => self.add("policy".into(), keep_switching_compaction(history, stopping)),
             _ => {}
         }
+    }
+
+    fn start_group(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) -> Arc<Group> {
+        let group = Group::new(history.clone());
+        if Focus::of_this_run() != Focus::Quorum {
+            for name in ["m0", "m1", "m2"] {
+                self.add(name.into(), group.clone().consume(name.into(), stopping.clone()));
+            }
+        }
+        group
     }
 
     /// Starts two share consumers for each partition of the group. Its member stays until `leaving` changes.

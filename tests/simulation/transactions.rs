@@ -12,6 +12,11 @@ use crate::writers::{batch, produced};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::system::Instant;
 use ottla_base::system::simulated::chance;
+use ottla_schema::Message;
+use ottla_schema::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use ottla_schema::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use ottla_schema::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::end_txn_response::EndTxnResponse;
 use ottla_schema::init_producer_id_request::InitProducerIdRequest;
@@ -20,6 +25,7 @@ use ottla_schema::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ottla_schema::txn_offset_commit_response::TxnOffsetCommitResponse;
+use std::any::type_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,8 +67,18 @@ pub struct Transactional {
     pub history: Arc<History>,
 }
 
+/// The two protocols for transactions (KIP-890).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Epochs {
+    /// As in Java's client. Brokers add the partitions to the transaction.
+    OnePerTransaction,
+    /// As in librdkafka. The producer adds the partitions itself.
+    Shared,
+}
+
 struct Producer {
     client: Client,
+    epochs: Epochs,
     late: Late,
     id: i64,
     epoch: i16,
@@ -80,6 +96,21 @@ impl Producer {
             ..BatchSpec::default()
         }
     }
+
+    /// The version of TxnOffsetCommit and EndTxn.
+    fn version(&self) -> i16 {
+        match self.epochs {
+            Epochs::OnePerTransaction => 5,
+            Epochs::Shared => 3,
+        }
+    }
+
+    /// With a shared epoch, no broker could tell the request from one of the next transaction.
+    fn repeat_later(&mut self, request: Request) {
+        if self.epochs == Epochs::OnePerTransaction {
+            self.late.keep(request);
+        }
+    }
 }
 
 /// The producer cannot continue this transaction.
@@ -87,16 +118,16 @@ struct GivenUp;
 
 impl Transactional {
     /// Writes transactions until it is told to stop. Returns all of them in order.
-    pub async fn run(self, stop: watch::Receiver<bool>) -> (String, Vec<Written>) {
+    pub async fn run(self, epochs: Epochs, stop: watch::Receiver<bool>) -> (String, Vec<Written>) {
         let mut written = Vec::new();
-        self.write(&mut written, |_| !*stop.borrow()).await;
+        self.write(epochs, &mut written, |_| !*stop.borrow()).await;
         (self.name, written)
     }
 
     /// Starts a new producer, and adds its transactions to `written` as long as `goes_on` holds for their number. If this is
     /// cancelled, `written` includes the unfinished transaction.
-    pub async fn write(&self, written: &mut Vec<Written>, goes_on: impl Fn(usize) -> bool) {
-        let mut producer = self.producer();
+    pub async fn write(&self, epochs: Epochs, written: &mut Vec<Written>, goes_on: impl Fn(usize) -> bool) {
+        let mut producer = self.producer(epochs);
         let mut number = written.iter().map(|one| one.records.len() as u64).sum();
         self.begin(&mut producer, LONG).await;
         while goes_on(written.len()) {
@@ -130,9 +161,14 @@ impl Transactional {
         self.begin(&mut producer, LONG).await;
     }
 
-    fn producer(&self) -> Producer {
+    fn producer(&self, epochs: Epochs) -> Producer {
+        let mut client = Client::new(&self.name, PARTS.name);
+        if epochs == Epochs::Shared {
+            client.produce_version = 10;
+        }
         Producer {
-            client: Client::new(&self.name, PARTS.name),
+            client,
+            epochs,
             late: Late::new(&self.name),
             id: -1,
             epoch: -1,
@@ -142,7 +178,7 @@ impl Transactional {
 
     /// Begins a transaction and abandons it, so the coordinator has to abort it after its timeout.
     pub async fn desert(&self, timeout: Duration) -> Written {
-        let mut producer = self.producer();
+        let mut producer = self.producer(Epochs::OnePerTransaction);
         self.begin(&mut producer, timeout).await;
         let partition = PARTS.partition(chance::below(PARTS.partitions as u64) as i32);
         let value = format!("{}/0", self.name);
@@ -167,7 +203,7 @@ impl Transactional {
         between: impl Future<Output = ()>,
         before_commit: impl Future<Output = ()>,
     ) -> bool {
-        let mut producer = self.producer();
+        let mut producer = self.producer(Epochs::OnePerTransaction);
         self.begin(&mut producer, 10 * LONG).await;
         self.insist(&mut producer, partition, "aborted").await;
         before_end.await;
@@ -270,12 +306,65 @@ impl Transactional {
         }
     }
 
+    /// Repeats a request until the coordinator of this kind accepts it. `code` finds the error code in a response.
+    async fn ask<Q: Message, A: Message>(
+        &self,
+        client: &mut Client,
+        kind: i8,
+        (request, version): (&Q, i16),
+        code: impl Fn(&A) -> Option<i16>,
+    ) -> Result<A, GivenUp> {
+        let since = Instant::now();
+        loop {
+            let coordinator = client.coordinator(&self.name, kind).await;
+            let answer = client.ask(coordinator, request, version).await.ok();
+            if self.judge(type_name::<Q>(), answer.as_ref().and_then(&code), since)? {
+                return answer.ok_or(GivenUp);
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    async fn add_partition(&self, producer: &mut Producer, partition: Partition) -> Result<(), GivenUp> {
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.name.as_str().into(),
+            v3_and_below_producer_id: producer.id,
+            v3_and_below_producer_epoch: producer.epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: partition.topic.name.into(),
+                partitions: vec![partition.index],
+            }],
+            ..Default::default()
+        };
+        let code = |answer: &AddPartitionsToTxnResponse| {
+            let topic = answer.results_by_topic_v3_and_below.first()?;
+            Some(topic.results_by_partition.first()?.partition_error_code)
+        };
+        self.ask(&mut producer.client, TRANSACTION, (&request, 3), code).await?;
+        Ok(())
+    }
+
+    async fn add_offsets(&self, producer: &mut Producer) -> Result<(), GivenUp> {
+        let request = AddOffsetsToTxnRequest {
+            transactional_id: self.name.as_str().into(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            group_id: self.name.as_str().into(),
+        };
+        let code = |answer: &AddOffsetsToTxnResponse| Some(answer.error_code);
+        self.ask(&mut producer.client, TRANSACTION, (&request, 3), code).await?;
+        Ok(())
+    }
+
     async fn send(&self, producer: &mut Producer, partition: Partition, values: &[String]) -> Result<(), GivenUp> {
+        if producer.epochs == Epochs::Shared {
+            self.add_partition(producer, partition).await?;
+        }
         let sequence = producer.sequences.get(&partition).copied().unwrap_or(0);
         let spec = producer.spec(sequence);
         let batch = batch(spec, values, chance::once_in(12).then_some(PARTS.largest));
         producer.late.arrive(&self.name, &self.history).await;
-        producer.late.keep(Request::Produce(partition, batch.clone()));
+        producer.repeat_later(Request::Produce(partition, batch.clone()));
         if chance::once_in(20) {
             // Simulates a producer that gives up before it gets an answer.
             return Err(GivenUp);
@@ -294,33 +383,28 @@ impl Transactional {
     }
 
     async fn commit_offset(&self, producer: &mut Producer, offset: i64) -> Result<(), GivenUp> {
-        let since = Instant::now();
-        loop {
-            let coordinator = producer.client.coordinator(&self.name, GROUP).await;
-            let request = TxnOffsetCommitRequest {
-                transactional_id: self.name.as_str().into(),
-                group_id: self.name.as_str().into(),
-                producer_id: producer.id,
-                producer_epoch: producer.epoch,
-                topics: vec![TxnOffsetCommitRequestTopic {
-                    name: NUMBERS.name.into(),
-                    partitions: vec![TxnOffsetCommitRequestPartition {
-                        committed_offset: offset,
-                        ..Default::default()
-                    }],
+        if producer.epochs == Epochs::Shared {
+            self.add_offsets(producer).await?;
+        }
+        let request = TxnOffsetCommitRequest {
+            transactional_id: self.name.as_str().into(),
+            group_id: self.name.as_str().into(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: NUMBERS.name.into(),
+                partitions: vec![TxnOffsetCommitRequestPartition {
+                    committed_offset: offset,
                     ..Default::default()
                 }],
                 ..Default::default()
-            };
-            let answer: Result<TxnOffsetCommitResponse, _> = producer.client.ask(coordinator, &request, 5).await;
-            let code = answer
-                .ok()
-                .and_then(|answer| Some(answer.topics.first()?.partitions.first()?.error_code));
-            if self.judge("offset", code, since)? {
-                return Ok(());
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
+            }],
+            ..Default::default()
+        };
+        let code = |answer: &TxnOffsetCommitResponse| Some(answer.topics.first()?.partitions.first()?.error_code);
+        let request = (&request, producer.version());
+        self.ask(&mut producer.client, GROUP, request, code).await?;
+        Ok(())
     }
 
     async fn end(&self, producer: &mut Producer, committed: bool) -> Result<(), GivenUp> {
@@ -331,25 +415,19 @@ impl Transactional {
             producer_epoch: producer.epoch,
             committed,
         };
-        producer.late.keep(Request::End(request.clone()));
-        let since = Instant::now();
-        loop {
-            let coordinator = producer.client.coordinator(&self.name, TRANSACTION).await;
-            let answer: Result<EndTxnResponse, _> = producer.client.ask(coordinator, &request, 5).await;
-            let code = answer.as_ref().ok().map(|answer| answer.error_code);
-            if self.judge("end", code, since)?
-                && let Ok(answer) = answer
-            {
-                // Sequence numbers start again in a new epoch.
-                if producer.epoch != answer.producer_epoch {
-                    producer.sequences.clear();
-                }
-                (producer.id, producer.epoch) = (answer.producer_id, answer.producer_epoch);
-                producer.late.begin_epoch((producer.id, producer.epoch), &self.history);
-                return Ok(());
+        producer.repeat_later(Request::End(request.clone()));
+        let code = |answer: &EndTxnResponse| Some(answer.error_code);
+        let request = (&request, producer.version());
+        let answer = self.ask(&mut producer.client, TRANSACTION, request, code).await?;
+        if producer.epochs == Epochs::OnePerTransaction {
+            // Sequence numbers start again in a new epoch.
+            if producer.epoch != answer.producer_epoch {
+                producer.sequences.clear();
             }
-            sleep(Duration::from_millis(100)).await;
+            (producer.id, producer.epoch) = (answer.producer_id, answer.producer_epoch);
+            producer.late.begin_epoch((producer.id, producer.epoch), &self.history);
         }
+        Ok(())
     }
 }
 

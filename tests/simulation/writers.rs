@@ -256,7 +256,7 @@ pub async fn produced(
         transactional_id: transactional_id.map(Into::into),
         ..request(partition.topic, [(partition.index, batch.clone())])
     };
-    let answer: ProduceResponse = client.ask(leader, &request, 12).await.ok()?;
+    let answer: ProduceResponse = client.ask(leader, &request, client.produce_version).await.ok()?;
     let topic = answer.responses.into_iter().next()?;
     topic.partition_responses.into_iter().next()
 }

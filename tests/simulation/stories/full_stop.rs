@@ -10,7 +10,7 @@ use crate::damage::{Damage, take_copy};
 use crate::readers::read_all;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{INTERNAL, LATEST, LONG, NUMBERS, PARTS, Partition};
-use crate::transactions::{Transactional, Written};
+use crate::transactions::{Epochs, Transactional, Written};
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, net};
 use std::collections::BTreeMap;
@@ -141,7 +141,9 @@ impl Clients<'_> {
         let [one, two, three] = self
             .partitions
             .map(|partition| stage.write(partition, 1 + chance::below(30) as usize));
-        let transactions = producer.write(&mut self.transactions, |written| written < count);
+        let transactions = producer.write(Epochs::OnePerTransaction, &mut self.transactions, |written| {
+            written < count
+        });
         let all = async { tokio::join!(one, two, three, transactions, stage.commit(self.committed)) };
         if timeout(2 * PATIENCE, all).await.is_err() {
             stage.history.waited_for("the clients do not finish");

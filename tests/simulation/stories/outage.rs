@@ -12,7 +12,7 @@ use crate::readers::read_all;
 use crate::replicas::flushed_end;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, PARTS, Partition};
-use crate::transactions::{Transactional, Written};
+use crate::transactions::{Epochs, Transactional, Written};
 use ottla_base::system::simulated::{chance, disk};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +32,7 @@ async fn site_loses_power(stage: &Stage) {
             work(stage, &partitions).await;
         }
         let time = Duration::from_millis(chance::below(4_000));
-        let _ = timeout(time, producer.write(&mut written, |_| true)).await;
+        let _ = timeout(time, producer.write(Epochs::OnePerTransaction, &mut written, |_| true)).await;
         lose_power(stage, &partitions).await;
         stage.let_lead(brokers()[chance::below(3) as usize]).await;
         judge_transactions(stage, &producer, &mut written).await;
@@ -53,7 +53,9 @@ async fn site_loses_power(stage: &Stage) {
 async fn judge_transactions(stage: &Stage, producer: &Transactional, written: &mut Vec<Written>) {
     let earlier = written.len();
     let write_and_read = async {
-        producer.write(written, |count| count < earlier + 4).await;
+        producer
+            .write(Epochs::OnePerTransaction, written, |count| count < earlier + 4)
+            .await;
         let mut all = BTreeMap::new();
         for partition in PARTS.all_partitions() {
             // Only transactions that were left open on purpose, or by the outage, are still open.

@@ -22,9 +22,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// Maximum number of bytes in flight or unread. After that, the sender has to wait.
 const WINDOW: usize = 1 << 20;
 
+/// Longer than the request timeouts of simulated clients.
+pub const LONGEST_STALL_MS: u64 = 10_000;
+
 static NET: Mutex<Net> = Mutex::new(Net {
     listeners: BTreeMap::new(),
     cut: BTreeSet::new(),
+    lossy: BTreeMap::new(),
     next_port: 40_000,
 });
 /// Notifies waiting tasks that cut links work again.
@@ -39,6 +43,8 @@ struct Net {
     listeners: BTreeMap<SocketAddr, Arc<Door>>,
     /// Cut links, as pairs of sender and receiver.
     cut: BTreeSet<(HostId, HostId)>,
+    /// Hosts that have lost packets, and whether they still do.
+    lossy: BTreeMap<HostId, bool>,
     next_port: u16,
 }
 
@@ -69,6 +75,22 @@ pub fn cut(from: HostId, to: HostId) {
 pub fn mend_all() {
     NET.lock().cut.clear();
     MENDED.notify_waiters();
+}
+
+/// While a host loses packets, some of its connections stall for seconds, and the others go on.
+pub fn lose_packets(host: HostId, is_lossy: bool) {
+    NET.lock().lossy.insert(host, is_lossy);
+}
+
+/// Whether any connection may have stalled so far.
+pub fn has_lost_packets() -> bool {
+    !NET.lock().lossy.is_empty()
+}
+
+/// The time until a retransmission gets through, if the next bytes between these hosts are lost.
+fn stall(from: HostId, to: HostId) -> Option<Duration> {
+    let is_lossy = [from, to].iter().any(|host| NET.lock().lossy.get(host) == Some(&true));
+    (is_lossy && chance::once_in(12)).then(|| Duration::from_millis(chance::below(LONGEST_STALL_MS)))
 }
 
 /// Waits until the link works.
@@ -150,7 +172,11 @@ async fn carry(pipe: Arc<Pipe>, from: HostId, to: HostId) {
         if due > Instant::now() {
             sleep_until(due).await;
         }
-        if is_cut(from, to) {
+        let stall = stall(from, to);
+        if stall.is_some() || is_cut(from, to) {
+            if let Some(stall) = stall {
+                sleep(stall).await;
+            }
             retransmit(from, to).await;
             let flow = pipe.state.lock();
             if flow.closed && flow.resets {

@@ -1,0 +1,205 @@
+//! A consumer group whose members join, hang and leave, with either protocol. Each owner of a partition must continue at
+//! the last commit of its predecessor, and a replaced owner must not commit any more.
+
+mod classic;
+mod commits;
+mod consumer;
+
+use crate::client::{Client, GROUP};
+use crate::committers::{commit_request, fetch_offset, send_commit};
+use crate::history::History;
+use crate::members::commits::Commits;
+use crate::topics::NUMBERS;
+use compact_str::CompactString;
+use ottla_base::system::simulated::chance;
+use ottla_base::types::Uuid;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+const GROUP_ID: &str = "members";
+/// The brokers have the same timeout for the consumer protocol.
+const SESSION_MS: i32 = 3_000;
+const REBALANCE_MS: i32 = 4_000;
+
+#[derive(Clone, Copy, Debug)]
+enum Protocol {
+    Classic,
+    Consumer,
+}
+
+/// What the members share.
+pub struct Group {
+    history: Arc<History>,
+    /// Each new member picks one of these.
+    protocols: &'static [Protocol],
+    /// One for each partition of `NUMBERS`.
+    commits: Vec<Mutex<Commits>>,
+}
+
+/// One consumer, from its start to its end.
+struct Member {
+    client: Client,
+    protocol: Protocol,
+    /// `None` after a request has failed.
+    coordinator: Option<i32>,
+    id: CompactString,
+    instance: Option<CompactString>,
+    /// The generation or member epoch. 0 if it has to join.
+    epoch: i32,
+    /// From its last assignment by the consumer protocol.
+    topic_id: Uuid,
+    /// Its partitions, each with the offset that it has last fetched or committed.
+    owned: BTreeMap<i32, Option<i64>>,
+}
+
+impl Group {
+    pub fn new(history: Arc<History>) -> Arc<Group> {
+        Arc::new(Group {
+            history,
+            protocols: match chance::below(3) {
+                0 => &[Protocol::Classic],
+                1 => &[Protocol::Consumer],
+                _ => &[Protocol::Classic, Protocol::Consumer],
+            },
+            commits: (0..NUMBERS.partitions).map(|_| Mutex::default()).collect(),
+        })
+    }
+
+    /// Runs one consumer after the other under this name.
+    pub async fn consume(self: Arc<Self>, name: String, stop: watch::Receiver<bool>) {
+        let is_static = chance::once_in(3);
+        let mut member = self.member(&name, is_static);
+        while !*stop.borrow() {
+            self.poll(&mut member).await;
+            match chance::below(90) {
+                0 => member = self.member(&name, is_static),
+                1 => {
+                    member.leave().await;
+                    member = self.member(&name, is_static);
+                }
+                2 => {
+                    // It may be replaced meanwhile, and does not know that when it commits.
+                    sleep(Duration::from_millis(chance::below(3 * SESSION_MS as u64))).await;
+                    self.commit_all(&mut member).await;
+                }
+                _ => sleep(Duration::from_millis(chance::below(600))).await,
+            }
+        }
+    }
+
+    /// Lets a last member take over all partitions, and checks all commits.
+    pub async fn judge(&self) {
+        let mut member = self.member("last", false);
+        while self.poll(&mut member).await < NUMBERS.partitions {
+            sleep(Duration::from_millis(300)).await;
+        }
+        member.leave().await;
+        for index in 0..NUMBERS.partitions {
+            for violation in self.commits(index).violations() {
+                self.history
+                    .wrong(format_args!("{GROUP_ID}, partition {index}: {violation}"));
+            }
+        }
+    }
+
+    fn member(&self, name: &str, is_static: bool) -> Member {
+        let protocol = self.protocols[chance::below(self.protocols.len() as u64) as usize];
+        self.history
+            .note(format_args!("{name} starts: {protocol:?}, static: {is_static}"));
+        Member {
+            client: Client::new(name, NUMBERS.name),
+            protocol,
+            coordinator: None,
+            id: match protocol {
+                Protocol::Classic => CompactString::default(),
+                Protocol::Consumer => format!("{name}-{}", self.history.writers()).into(),
+            },
+            instance: is_static.then(|| name.into()),
+            epoch: 0,
+            topic_id: Uuid::default(),
+            owned: BTreeMap::new(),
+        }
+    }
+
+    fn commits(&self, index: i32) -> MutexGuard<'_, Commits> {
+        self.commits[index as usize]
+            .lock()
+            .expect("no thread panics with this lock")
+    }
+
+    /// Joins or sends a heartbeat, and commits. Returns the number of acknowledged commits.
+    async fn poll(&self, member: &mut Member) -> i32 {
+        let coordinator = match member.coordinator.take() {
+            Some(known) => known,
+            None => member.client.coordinator(GROUP_ID, GROUP).await,
+        };
+        let code = match member.protocol {
+            Protocol::Classic => classic::heartbeat(member, coordinator).await,
+            Protocol::Consumer => consumer::heartbeat(member, coordinator).await,
+        };
+        let Member { id, epoch, owned, .. } = &member;
+        self.history.note(format_args!(
+            "member {id}: {code:?} from {coordinator}, epoch {epoch}, owns {owned:?}"
+        ));
+        if code != Some(0) {
+            return 0;
+        }
+        // A former coordinator may have old offsets, but not the one that has just confirmed the epoch.
+        member.coordinator = Some(coordinator);
+        for (index, position) in member.owned.iter_mut().filter(|(_, position)| position.is_none()) {
+            *position = fetch_offset(&mut member.client, coordinator, GROUP_ID, *index).await;
+        }
+        self.commit_all(member).await
+    }
+
+    async fn commit_all(&self, member: &mut Member) -> i32 {
+        let mut acknowledged = 0;
+        for (index, position) in &mut member.owned {
+            let (Some(previous), Some(coordinator)) = (*position, member.coordinator) else {
+                continue;
+            };
+            let offset = self.commits(*index).begin(previous);
+            let mut request = commit_request(GROUP_ID, offset);
+            request.topics[0].partitions[0].partition_index = *index;
+            request.member_id = member.id.clone();
+            request.group_instance_id = member.instance.clone();
+            request.generation_id_or_member_epoch = member.epoch;
+            let code = send_commit(&mut member.client, coordinator, &request).await;
+            self.history.note(format_args!(
+                "member {} commits {offset} to {index}: {code:?}",
+                member.id
+            ));
+            self.commits(*index).end(offset, code);
+            if code != Some(0) {
+                break;
+            }
+            *position = Some(offset);
+            acknowledged += 1;
+        }
+        acknowledged
+    }
+}
+
+impl Member {
+    async fn leave(mut self) {
+        let coordinator = self.client.coordinator(GROUP_ID, GROUP).await;
+        match self.protocol {
+            Protocol::Classic => classic::leave(self, coordinator).await,
+            Protocol::Consumer => consumer::leave(self, coordinator).await,
+        }
+    }
+
+    /// Keeps the positions of the partitions that it already owns.
+    fn assign(&mut self, partitions: impl Iterator<Item = i32>) {
+        let position = |index| self.owned.get(&index).copied().flatten();
+        self.owned = partitions.map(|index| (index, position(index))).collect();
+    }
+
+    fn prepare_to_join(&mut self) {
+        self.epoch = 0;
+        self.owned.clear();
+    }
+}
