@@ -25,6 +25,8 @@ pub enum Rule {
     EndAbandoned,
     /// A replica with missing or damaged records copies them again before it counts as in sync.
     CopyDoubtful,
+    /// So does the copy of a move between log dirs if it takes the place of a lost log.
+    DoubtOrphans,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.
@@ -33,6 +35,10 @@ pub enum Rule {
     KeepSpares,
     /// A ShareFetch acquires no records after its client has left.
     DropAbandonedFetches,
+    /// A request that could undo later ones does not begin after its client has left.
+    DropAbandonedRequests,
+    /// Only the current members of a group can commit offsets.
+    FenceMembers,
     /// A broker starts no compaction while it reaches no controller.
     PauseCompaction,
     /// A restarted broker leads no partition before the metadata includes its new registration.
@@ -53,10 +59,14 @@ pub enum Rule {
     CheckNewestImage,
     /// A new leader that may have lost records lets a follower lead that has more.
     CompareLogEnds,
+    /// A follower whose log is as empty as that of such a leader confirms that nothing is missing.
+    CountEmptyLogs,
     /// A leader that finds damage in its log while it serves a fetch lets a follower in the ISR lead.
     LeaveDamagedLogs,
     /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
     HoldUntilChecked,
+    /// That check looks for the producer's previous marker in the log if no snapshot tells its time.
+    FindLastMarker,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
     /// Elections and commits of the metadata quorum need more than half of the voters.

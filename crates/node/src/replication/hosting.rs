@@ -16,6 +16,7 @@ use ottla_base::clock::SharedClock;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::protocol::topics;
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
@@ -307,7 +308,7 @@ impl Hosting {
     }
 
     /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record,
-    /// the copy was complete and becomes the log. Returns those replicas, because they may lack their latest records.
+    /// the copy becomes the log. Returns those replicas, because they may lack records.
     fn adopt_orphans(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
         let mut orphans = self.dirs.orphans();
         orphans.retain(|copy| {
@@ -318,6 +319,15 @@ impl Hosting {
         });
         for copy in &orphans {
             let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
+            // The controller's record may be that of an earlier move. The copy was then never flushed, and may have holes anywhere.
+            let known = image.partition(copy.log.topic_id(), copy.log.partition());
+            if known.is_some_and(|known| known.replicas.len() > 1)
+                && holds(Rule::DoubtOrphans)
+                && let Err(error) = copy.log.doubt(0)
+            {
+                error!("the copy of {name} cannot be marked as doubtful: {error}");
+                continue;
+            }
             match self.dirs.promote(copy) {
                 Ok(()) => warn!(
                     "{name} is missing, so its copy in {} takes its place",
