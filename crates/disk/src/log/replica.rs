@@ -622,6 +622,32 @@ impl Log {
         header_at(&self.segments(), offset)
     }
 
+    /// Header of a producer's last batch below `end`. `None` if there is none among a million offsets, or if they cannot be read.
+    pub fn previous_batch_of(&self, id: ProducerId, end: Offset) -> Option<BatchHeader> {
+        const STEP: Offset = 1_000;
+        // Batches can only be read forwards, so the search goes back in steps.
+        let ends = (0..1_000).map(|steps| end - steps * STEP);
+        for end in ends.take_while(|end| *end > self.log_start()) {
+            let (mut next, mut found) = ((end - STEP).max(self.log_start()), None);
+            while next < end {
+                let headers = self
+                    .read(next, 1 << 20, true, Offset::MAX)
+                    .ok()?
+                    .headers_before(end)
+                    .ok()?;
+                next = headers.last()?.1.next_offset().max(next + 1);
+                let mut headers = headers.into_iter().map(|(_, header)| header);
+                found = headers
+                    .rfind(|header| header.producer_id == id && header.base_offset < end)
+                    .or(found);
+            }
+            if found.is_some() {
+                return found;
+            }
+        }
+        None
+    }
+
     /// First offsets and producers of all open transactions.
     pub fn ongoing_transactions(&self) -> Vec<(Offset, ProducerId)> {
         self.writer().producers.ongoing().collect()

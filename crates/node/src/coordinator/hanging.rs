@@ -19,10 +19,10 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::transaction::{Fate, Producer, Unended};
-use ottla_disk::log::ActiveProducer;
+use ottla_disk::log::{ActiveProducer, Log};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -69,6 +69,21 @@ struct Open {
     may_lack_marker: bool,
     /// Its producer, if no coordinator knows the transaction. That producer may still be running.
     abandoned_by: Option<Producer>,
+    /// The result of `last_marker_in`.
+    last_marker: OnceLock<Option<Timestamp>>,
+}
+
+impl Open {
+    /// The time of the producer's previous marker. A snapshot that was taken during the transaction does not have it.
+    fn last_marker_in(&self, log: &Log) -> Option<Timestamp> {
+        if !self.may_lack_marker || !holds(Rule::FindLastMarker) {
+            return None;
+        }
+        *self.last_marker.get_or_init(|| {
+            let previous = may_take_long(|| log.previous_batch_of(self.producer_id, self.first_offset))?;
+            previous.is_control().then_some(previous.max_timestamp)
+        })
+    }
 }
 
 /// The partitions with a transaction whose check came too early.
@@ -240,7 +255,9 @@ impl Hanging {
             partition: open.index,
             // With replicas, the marker or the coordinator's record may come from a broker with another clock. Then
             // their timestamps cannot be compared.
-            last_marker: producer.last_marker.filter(|_| has_one_clock),
+            last_marker: has_one_clock
+                .then(|| producer.last_marker.or_else(|| open.last_marker_in(&log)))
+                .flatten(),
             markers_kept_since: if settings.batches.compacted {
                 self.clock.now().saturating_sub(settings.delete_retention_ms)
             } else {
@@ -320,6 +337,7 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
             abandoned_by: None,
+            last_marker: OnceLock::new(),
         });
     open.collect()
 }
