@@ -232,7 +232,7 @@ impl Opening<'_> {
             self.raise_recovery_point(Some(stored));
             return Ok(());
         }
-        // Somebody has put deleted segments back. As in Kafka, only the checkpoint counts then.
+        // An administrator has restored deleted segments. As in Kafka, only the checkpoint counts then.
         if stored > claimed
             && !self.how.replicated
             && self.has_added_bytes(inventory)
@@ -409,6 +409,7 @@ impl Opening<'_> {
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
+        producers.loaded_to = end_offset;
         let may_lack_markers = self.note_unchecked(&producers)?;
         Ok(Beginning {
             settings: self.settings.clone(),

@@ -401,3 +401,12 @@ fn an_expired_producer_may_skip_the_sequence_numbers_that_a_copy_of_a_compacted_
         "no gap follows its last batch"
     );
 }
+
+#[test]
+fn old_timestamps_do_not_let_a_live_producer_skip_sequence_numbers_after_compaction() {
+    let mut world = World::new();
+    world.now += world.settings.producer_id_expiration_ms;
+    world.append(&produced(5, 0, 0)).unwrap();
+    world.log.set_cleaned_to(Some(1));
+    assert!(world.append(&produced(5, 0, 2)).is_err());
+}
