@@ -15,8 +15,6 @@ use std::collections::{HashMap, HashSet};
 /// Topic id and partition number.
 pub type Key = (Uuid, PartitionId);
 
-/// Maximum number of logs that are looked up in one round, because some of them must be created first.
-const LOOKS: usize = 100;
 /// Pause after the first failure. The maximum is `replica.fetch.backoff.ms`.
 const FIRST_PAUSE_MS: i64 = 25;
 
@@ -178,14 +176,15 @@ impl Followed {
         self.partitions.is_empty()
     }
 
-    /// Logs that must be looked up, up to a maximum number.
+    /// Logs that must be looked up. Those that have waited longest come first, so that failing ones cannot starve the others.
     pub fn unknown(&self, now: Uptime) -> Vec<(Key, LeaderEpoch)> {
         let waiting = self
             .waiting
             .iter()
             .filter_map(|key| Some((key, self.partitions.get(key)?)));
-        let unknown = waiting.filter(|(_, one)| !one.is_paused(now));
-        unknown.map(|(key, one)| (*key, one.leader_epoch)).take(LOOKS).collect()
+        let mut unknown = Vec::from_iter(waiting.filter(|(_, one)| !one.is_paused(now)));
+        unknown.sort_unstable_by_key(|(_, one)| one.paused_until);
+        unknown.into_iter().map(|(key, one)| (*key, one.leader_epoch)).collect()
     }
 
     /// When the next request is due, even if no other event comes before.
@@ -352,6 +351,20 @@ mod tests {
 
     fn keys(followed: &mut Followed) -> Vec<Key> {
         followed.all().into_iter().map(|(key, _)| key).collect()
+    }
+
+    #[test]
+    fn logs_that_keep_failing_do_not_starve_the_others() {
+        let mut followed = Followed::default();
+        (0..1_000).for_each(|index| followed.follow((Uuid::ONE, index), EPOCH));
+        let mut seen = HashSet::new();
+        for now in (0..10).map(|round| Uptime(round * LONGEST)) {
+            for (key, epoch) in followed.unknown(now).into_iter().take(100) {
+                followed.failed(&key, epoch, now, LONGEST);
+                seen.insert(key);
+            }
+        }
+        assert_eq!(seen.len(), 1_000);
     }
 
     #[test]

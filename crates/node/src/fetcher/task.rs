@@ -36,6 +36,8 @@ const MUCH: usize = 64 << 10;
 const BEFORE_NEWCOMERS: Duration = Duration::from_millis(10);
 /// Additional wait for each partition in the request, because the whole request must be sent again.
 const PER_PARTITION: Duration = Duration::from_micros(100);
+/// Time limit for looking up logs between two requests. Creating thousands of them would stop the replication of the others.
+const LONGEST_LOOK_MS: i64 = 50;
 /// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
 /// different times.
 const PASSING: u32 = 10;
@@ -108,11 +110,15 @@ impl Fetcher {
         if std::mem::replace(&mut self.failed_logs, failed_logs) != failed_logs {
             self.post.followed.lock().forget_logs();
         }
-        let unknown = self.post.followed.lock().unknown(self.now());
+        let began = self.now();
+        let unknown = self.post.followed.lock().unknown(began);
         for (key, epoch) in unknown {
             match self.act(&key, |partition| partition.standing(epoch)) {
                 Ok(standing) => self.post.followed.lock().found(&key, epoch, standing),
                 failed => self.settle(&key, epoch, failed),
+            }
+            if self.now() - began > LONGEST_LOOK_MS {
+                break;
             }
         }
     }

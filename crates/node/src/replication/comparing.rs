@@ -136,6 +136,10 @@ impl Comparison {
         // Without an epoch, the offset is not that of a log (`BEHIND_ALL_LOGS`).
         if !is_valid(&epoch) {
             report.is_damaged |= fetch.offset > self.end;
+            // The follower has answered that its log is empty, too.
+            if self.is_empty && fetch.offset == self.end && from_negative(fetch.log_start).is_some() {
+                report.end = report.end.or(Some((-1, self.end)));
+            }
             return;
         }
         let has_all = epoch == self.epoch || (self.is_empty && epoch > self.epoch);
@@ -359,6 +363,16 @@ impl Partition {
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.log_start } else { 0 };
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
+        // An empty log has no epoch, so the leader could not tell it from one that is new or was lost.
+        let are_both_empty = [theirs.log_start, standing.log_start, standing.end] == [theirs.end; 3];
+        if are_both_empty && self.is_original(&log) && holds(Rule::CountEmptyLogs) {
+            return Ok(Standing {
+                last_epoch: -1,
+                log_start: as_negative(0),
+                is_start_unchecked: false,
+                ..standing
+            });
+        }
         // A log with a hole is still better than an empty one, and so are spares.
         let end = if spares_go_on || theirs.log_start == theirs.end {
             log.end_with_spares(epoch)
@@ -390,6 +404,11 @@ impl Partition {
             is_start_unchecked: false,
             ..standing
         })
+    }
+
+    /// Whether this replica is neither new nor in the middle of a repair.
+    fn is_original(&self, log: &Log) -> bool {
+        log.doubtful_from().is_none() && log.end_of_spares().is_none() && !self.held().is_being_added
     }
 
     /// Call this when the leader has served a fetch. It will not make way for this follower any more.
