@@ -22,6 +22,12 @@ pub trait Clock: Send + Sync {
 
     /// The milliseconds that `uptime` has left out so far, because the process was suspended.
     fn suspended_ms(&self) -> i64;
+
+    /// Like `suspended_ms`, but reads the clock first, and so includes a suspension that has ended just now.
+    fn suspended_ms_now(&self) -> i64 {
+        self.uptime();
+        self.suspended_ms()
+    }
 }
 
 /// The clock of a node, which all its parts share.

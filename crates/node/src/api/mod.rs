@@ -114,21 +114,12 @@ use crate::session::peer::Peer;
 use bytes::Bytes;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
-use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_schema::alter_configs_request::AlterConfigsRequest;
-use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::envelope_request::EnvelopeRequest;
 use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::share_fetch_request::ShareFetchRequest;
-use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::{Failing, Message};
 use std::pin::Pin;
@@ -407,48 +398,6 @@ pub(crate) fn may_answer_much(frame: &[u8]) -> bool {
 /// Whether a frame is a Produce request. This reads only the API key, which is its first two bytes.
 pub(crate) fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ProduceRequest::KEY.to_be_bytes())
-}
-
-/// Whether a request must end once its client has left. A ShareFetch would use up a delivery of the next records, and a few
-/// of them together all deliveries.
-pub(crate) fn needs_its_client(frame: &[u8]) -> bool {
-    frame.starts_with(&ShareFetchRequest::KEY.to_be_bytes()) && holds(Rule::DropAbandonedFetches)
-}
-
-/// Whether a request can delete records once the controller gets it. If that takes long and the client leaves, it may do the job through
-/// another broker. The late request would then hit a new topic of the same name, or bring back an old config or assignment.
-pub(crate) fn does_harm_if_late(frame: &[u8]) -> bool {
-    let keys = [
-        DeleteTopicsRequest::KEY,
-        AlterPartitionReassignmentsRequest::KEY,
-        AlterConfigsRequest::KEY,
-        IncrementalAlterConfigsRequest::KEY,
-    ];
-    keys.iter().any(|key| frame.starts_with(&key.to_be_bytes()))
-}
-
-/// Whether a request must not begin long after its client has left. The client may have gone on through a new connection, so it would set an
-/// offset back, or end the next transaction.
-pub(crate) fn is_outdated_without_client(frame: &[u8]) -> bool {
-    let keys = [
-        OffsetCommitRequest::KEY,
-        TxnOffsetCommitRequest::KEY,
-        EndTxnRequest::KEY,
-    ];
-    keys.iter().any(|key| frame.starts_with(&key.to_be_bytes())) || does_harm_if_late(frame)
-}
-
-/// Whether a request must not begin at all once its client has left. In these versions, all transactions of a producer have the same
-/// epoch, and nothing shows whether the network has delayed the request.
-pub(crate) fn may_hit_next_transaction(frame: &[u8]) -> bool {
-    match Prefix::read(frame).map(|prefix| (prefix.key, prefix.version)) {
-        Some((TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY, ..=4)) => true,
-        // The transactional id follows the client id. Its length is -1 if there is none.
-        Some((ProduceRequest::KEY, 3..=8)) => matches!(header::after_client_id(frame), Some([0..=0x7f, ..])),
-        // Here, the number of tagged fields comes first, and the length is 0 if there is no id.
-        Some((ProduceRequest::KEY, 9..=11)) => matches!(header::after_client_id(frame), Some([0, 1..=0xff, ..])),
-        _ => false,
-    }
 }
 
 /// Whether a request holds so much memory, or waits for it, that it should not go on without its client.

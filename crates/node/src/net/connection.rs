@@ -9,7 +9,7 @@ use crate::api;
 use crate::net::budget::Budget;
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::ConnectionSlot;
-use crate::net::departure::Departure;
+use crate::net::departure::{Departure, Harm};
 use crate::net::later::Later;
 use crate::net::listener::Refused;
 use crate::net::responses::Responses;
@@ -451,8 +451,9 @@ impl Connection {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
-        let needs_client = api::needs_its_client(&frame);
-        let ends_unattended = api::does_harm_if_late(&frame) || api::holds_much_memory(&frame);
+        let harm = Harm::of(&frame);
+        let needs_client = harm == Some(Harm::UsesUpDelivery);
+        let ends_unattended = harm == Some(Harm::DeletesRecords) || api::holds_much_memory(&frame);
         let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));
         let mut handler = pin!(api::answer(&self.services, peer, frame));
         let measured = poll_fn(|task| {

@@ -51,8 +51,6 @@ impl Term {
     fn current(&self) -> (Option<LeaderEpoch>, i64) {
         let image = self.host.published.newest();
         let epoch = |index| Some(image.topic(self.topic)?.partition(index)?.leader_epoch);
-        // The clock notices a suspension when it is read.
-        self.host.clock.uptime();
-        (self.index.and_then(epoch), self.host.clock.suspended_ms())
+        (self.index.and_then(epoch), self.host.clock.suspended_ms_now())
     }
 }
