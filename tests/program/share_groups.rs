@@ -15,6 +15,8 @@ use ottla_schema::describe_share_group_offsets_request::{
 use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
 use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
 use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
+use ottla_schema::share_acknowledge_request::ShareAcknowledgeRequest;
+use ottla_schema::share_acknowledge_response::ShareAcknowledgeResponse;
 use ottla_schema::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
 use ottla_schema::share_fetch_response::ShareFetchResponse;
 use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -135,9 +137,16 @@ pub fn coordinator(client: &mut Client) -> i32 {
 
 /// Lets the group begin at offset 0. The client must be connected to its coordinator.
 fn rewind(client: &mut Client) {
+    rewind_partition(client, 0);
+}
+
+fn rewind_partition(client: &mut Client, partition_index: i32) {
     let topic = alter::AlterShareGroupOffsetsRequestTopic {
         topic_name: "t".into(),
-        partitions: vec![Default::default()],
+        partitions: vec![alter::AlterShareGroupOffsetsRequestPartition {
+            partition_index,
+            start_offset: 0,
+        }],
     };
     let request = alter::AlterShareGroupOffsetsRequest {
         group_id: "g".into(),
@@ -457,4 +466,58 @@ fn a_dead_letter_that_could_not_be_written_before_a_kill_is_written_after_it() {
     assert_eq!(consumer.fetch(), [(1, 3, 1)]);
     let letters = dead_letters(&mut cluster.client(2), 1);
     assert_eq!(letters, ["false t 0 0 g 1 Offset rejected by client."]);
+}
+
+#[test]
+fn partitions_take_turns_although_every_second_request_is_an_acknowledgement() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path())
+        .set("share.coordinator.state.topic.num.partitions", "1")
+        .start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    coordinator(&mut client);
+    for index in 0..2 {
+        client
+            .produce("t", index, batch("job", 500, 5, BatchSpec::default()))
+            .unwrap();
+        rewind_partition(&mut client, index);
+    }
+    let Consumer {
+        mut client, topic_id, ..
+    } = Consumer::new(client, "a");
+    let partitions = [0, 1].map(|partition_index| FetchPartition {
+        partition_index,
+        ..Default::default()
+    });
+    let mut served = [0; 2];
+    for round in 0..400 {
+        let fetch = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some("a".into()),
+            share_session_epoch: 2 * round,
+            max_wait_ms: 20_000,
+            max_records: 1,
+            batch_size: 1,
+            share_acquire_mode: 1,
+            topics: vec![FetchTopic {
+                topic_id,
+                partitions: partitions.to_vec(),
+            }],
+            ..Default::default()
+        };
+        let answer: ShareFetchResponse = client.call(2, &fetch).unwrap();
+        for partition in &answer.responses[0].partitions {
+            served[partition.partition_index as usize] += partition.acquired_records.len();
+        }
+        let acknowledge = ShareAcknowledgeRequest {
+            group_id: fetch.group_id,
+            member_id: fetch.member_id,
+            share_session_epoch: 2 * round + 1,
+            ..Default::default()
+        };
+        let _: ShareAcknowledgeResponse = client.call(2, &acknowledge).unwrap();
+    }
+    assert!(served.iter().all(|count| *count > 50), "{served:?}");
 }

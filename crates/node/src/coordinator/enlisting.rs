@@ -137,13 +137,8 @@ impl Way {
                 ..AddPartitionsToTxnRequest::default()
             };
             let (image, config) = (self.published.image(), (self.config)());
-            // A broker that hangs is replaced as a coordinator long before the request times out.
-            let is_out = |image: &Image| image.broker(broker).is_none_or(|known| known.fenced).then_some(());
-            let answer = tokio::select! {
-                biased;
-                _ = self.published.wait_until(is_out) => Err(io::Error::other("it was fenced")),
-                answer = connection.ask(&image, &config, |_| VERSION, &request) => answer,
-            };
+            let asking = connection.ask(&image, &config, |_| VERSION, &request);
+            let answer = self.published.unless_fenced(broker, asking).await;
             if let Err(error) = &answer {
                 info!("broker {broker} could not verify transactions: {error}");
             }

@@ -191,14 +191,8 @@ impl Markers {
         let mut connection = connection.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
         let version = MetadataVersion::write_txn_markers_version;
         let (image, config) = (self.published.image(), (self.config)());
-        // If its machine has died, no response comes until the request times out. Its partitions have new leaders long
-        // before that.
-        let is_out = |image: &Image| image.broker(broker).is_none_or(|known| known.fenced);
-        let fenced = self.published.wait_until(|image| is_out(image).then_some(()));
-        let answer = tokio::select! {
-            answer = connection.ask(&image, &config, version, &request) => answer,
-            _ = fenced, if !is_out(&image) => Err(io::Error::other("it was fenced")),
-        };
+        let asking = connection.ask(&image, &config, version, &request);
+        let answer = self.published.unless_fenced(broker, asking).await;
         Done::Asked(broker, parcels, answer, Some(connection))
     }
 

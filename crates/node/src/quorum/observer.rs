@@ -7,8 +7,9 @@ use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
 use arc_swap::ArcSwap;
 use ottla_base::system;
 use ottla_base::system::pauses::maybe_pause;
-use ottla_base::types::Offset;
+use ottla_base::types::{NodeId, Offset};
 use ottla_decisions::metadata::{Changes, Image, Replay};
+use std::io;
 use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;
@@ -73,6 +74,20 @@ impl Published {
                 return Some(result);
             }
             applied.changed().await.ok()?;
+        }
+    }
+
+    /// Runs a request to a broker, and fails it if that broker is fenced. One that hangs is replaced long before the request times out.
+    pub(crate) async fn unless_fenced<T>(
+        &self,
+        broker: NodeId,
+        request: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let is_fenced = |image: &Image| image.broker(broker).is_none_or(|known| known.fenced).then_some(());
+        tokio::select! {
+            biased;
+            _ = self.wait_until(is_fenced) => Err(io::Error::other("it was fenced")),
+            answer = request => answer,
         }
     }
 

@@ -259,13 +259,10 @@ impl LedPartition {
 
     /// Fails if the stored state is not the one that this share partition has left there.
     async fn check(&self, sharing: &Sharing, expected: Trace) -> Result<(), ShareError> {
-        let mut stored = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
+        let ask = |operation| sharing.states.ask_while_in_use(&self.key, operation);
+        let mut stored = ask(StateOperation::ReadSummary).await?;
         if expected.has_dead_letters {
-            stored.batches = sharing
-                .states
-                .ask(&self.key, StateOperation::Read(self.leader_epoch))
-                .await?
-                .batches;
+            stored.batches = ask(StateOperation::Read(self.leader_epoch)).await?.batches;
         }
         if expected.is_in(&stored) {
             Ok(())
@@ -307,7 +304,10 @@ impl LedPartition {
                         self.check(sharing, stored).await?;
                     }
                     stored = trace;
-                    sharing.states.ask(&self.key, StateOperation::Write(change)).await?;
+                    sharing
+                        .states
+                        .ask_while_in_use(&self.key, StateOperation::Write(change))
+                        .await?;
                     trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
                     self.stored
                         .send_modify(|stored| stored.iter_mut().for_each(|writes| *writes += 1));

@@ -42,6 +42,8 @@ pub(super) struct Sessions {
 struct Session {
     /// The epoch that the next request must have.
     epoch: i32,
+    /// Number of its fetches. The epoch also counts acknowledgements, so fetches might see only every second one.
+    fetches: usize,
     connection: u64,
     partitions: BTreeMap<TopicPartition, Entry>,
 }
@@ -111,12 +113,15 @@ impl Sharing {
             }
             let session = Session {
                 epoch: OPEN,
+                fetches: 0,
                 connection: connection.number,
                 partitions: BTreeMap::new(),
             };
             sessions.by_member.insert(key.clone(), session);
         }
-        let partitions = &mut sessions.continued(key, update.epoch)?.partitions;
+        let Session {
+            partitions, fetches, ..
+        } = sessions.continued(key, update.epoch)?;
         if update.epoch == CLOSE {
             return Ok(Vec::new());
         }
@@ -135,10 +140,9 @@ impl Sharing {
             unknown += usize::from(!exists);
             exists || unknown <= MOST_UNKNOWN
         });
-        let turn = (update.epoch.unsigned_abs() as usize)
-            .checked_rem(all.len())
-            .unwrap_or(0);
+        let turn = fetches.checked_rem(all.len()).unwrap_or(0);
         all.rotate_left(turn);
+        *fetches = fetches.wrapping_add(1);
         Ok(all)
     }
 

@@ -24,9 +24,9 @@ use tokio::time::{sleep, timeout};
 
 /// For this long, an operation is repeated if its coordinator is loading or moving.
 const RETRY_FOR: Duration = Duration::from_secs(10);
-/// The same for writes. If one fails, all consumers of the share partition lose their records, so it must outlast the session of a
+/// The same for a share partition that is in use. If an operation fails, all its consumers lose their records, so it must outlast the session of a
 /// broker that hangs, and one more attempt.
-const RETRY_WRITES_FOR: Duration = Duration::from_secs(25);
+const RETRY_IN_USE_FOR: Duration = Duration::from_secs(25);
 /// The first pause between two attempts. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -87,12 +87,28 @@ impl StateClient {
         key: &ShareKey,
         operation: StateOperation,
     ) -> Result<ShareState, ShareError> {
-        let is_write = matches!(operation, StateOperation::Write(_));
-        let until = began + if is_write { RETRY_WRITES_FOR } else { RETRY_FOR };
-        let mut pause = FIRST_PAUSE;
-        if Instant::now() > until + RETRY_FOR {
+        if began.elapsed() > 2 * RETRY_FOR {
             return Err(ErrorCode::RequestTimedOut.into());
         }
+        self.ask_until(began + RETRY_FOR, key, operation).await
+    }
+
+    /// Like `ask`, for a share partition whose consumers may hold records.
+    pub(super) async fn ask_while_in_use(
+        &self,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        self.ask_until(Instant::now() + RETRY_IN_USE_FOR, key, operation).await
+    }
+
+    async fn ask_until(
+        &self,
+        until: Instant,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        let mut pause = FIRST_PAUSE;
         loop {
             match self.ask_once(key, operation.clone()).await {
                 Err(error) if is_transient(error.code) && Instant::now() < until => sleep(pause).await,
@@ -227,7 +243,8 @@ impl StateClient {
             let client_id = || format!("broker-{}-share-state", self.host.node_id);
             let mut connection = idle.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
             let (image, config) = (self.host.published.image(), (self.host.config)());
-            let answer = connection.ask(&image, &config, |_| version, request).await;
+            let asking = connection.ask(&image, &config, |_| version, request);
+            let answer = self.host.published.unless_fenced(broker, asking).await;
             pool.idle.lock().push(connection);
             answer.ok()
         };
