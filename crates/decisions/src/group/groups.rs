@@ -295,12 +295,16 @@ impl Machine for Groups {
         std::mem::take(&mut turn.decision)
     }
 
-    fn means_to_write(command: &Command) -> bool {
+    fn means_to_write(&self, command: &Command) -> bool {
         match command {
             Command::Commit(..) | Command::CommitInTransaction(_) => true,
             Command::DeleteOffsets(_) | Command::Delete(_) => true,
             // A new generation must be durable before members use it.
-            Command::Join(..) | Command::Leave(..) => true,
+            Command::Join(..) => true,
+            // Clients do not repeat it, and it writes nothing if a classic group keeps other members.
+            Command::Leave(_, request) => self
+                .classic(&request.group_id)
+                .is_none_or(|group| group.members().count() <= request.members.len().max(1)),
             // The leader's assignment.
             Command::Sync(_, request) => !request.assignments.is_empty(),
             // A member joins or leaves.
@@ -308,6 +312,11 @@ impl Machine for Groups {
             Command::StreamsHeartbeat(_, request) => request.means_to_write(),
             _ => false,
         }
+    }
+
+    /// If a new member never learned its id, the next rebalance would wait for it until its session timed out.
+    fn is_immediate(reply: &Reply) -> bool {
+        matches!(reply, Reply::Join(response) if response.error_code == ErrorCode::MemberIdRequired.code())
     }
 
     fn expire(&mut self, world: &CoordinatorInputs, timer: Timer) -> Decision<Groups> {

@@ -321,7 +321,7 @@ impl Machine for ShareStates {
         Decision { records, ..decision }
     }
 
-    fn means_to_write(command: &Command) -> bool {
+    fn means_to_write(&self, command: &Command) -> bool {
         matches!(command, Command::Snapshot(_))
     }
 

@@ -607,7 +607,7 @@ mod tests {
             driver.add("x", second, &[0], version);
             driver.world.now += 3_600_000;
             driver.reload();
-            driver.sleep(1);
+            driver.sleep(5_000);
             assert_eq!(driver.state("x"), "PrepareAbort");
             let committed = Fate::Ended { commit: true, epoch };
             assert_eq!(fate(&mut driver, first, 0, Some(decided - 1)), committed, "{version}");

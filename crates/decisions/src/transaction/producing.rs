@@ -3,7 +3,7 @@
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::{Partitions, Transaction};
 use crate::transaction::turn::Turn;
-use crate::transaction::{Begin, OWN_EPOCHS, Reply, Timer, Transactions};
+use crate::transaction::{Begin, OWN_EPOCHS, Reply, Transactions};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::ErrorCode;
 use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
@@ -124,7 +124,7 @@ impl Transactions {
                 .filter(|_| known.state != TransactionStatus::Ongoing);
             turn.write(&id, next, false)?;
             if let Some(left) = left {
-                turn.set_timer(Timer::Timeout(id), left);
+                turn.time_out(id, left);
             }
         }
         Ok(vec![ErrorCode::None; are_known.len()])

@@ -139,7 +139,7 @@ impl Machine for Transactions {
         std::mem::take(&mut turn.decision)
     }
 
-    fn means_to_write(command: &Command) -> bool {
+    fn means_to_write(&self, command: &Command) -> bool {
         match command {
             Command::Begin(_) | Command::End(_) | Command::MarkersWritten(_) => true,
             Command::AddPartitions(request, _) => !request.verify_only,
@@ -203,7 +203,7 @@ impl Machine for Transactions {
             if known.state == TransactionStatus::Ongoing
                 && let Some(left) = known.time_left(turn.now())
             {
-                turn.set_timer(Timer::Timeout(id.clone()), left);
+                turn.time_out(id.clone(), left);
             }
             // Kafka also writes this state for transactions without partitions.
             if known.state.is_prepared() && known.partitions.is_empty() {

@@ -3,7 +3,7 @@
 use crate::metadata::{CoordinatorInputs, feature};
 use crate::transaction::records::Record;
 use crate::transaction::transaction::Transaction;
-use crate::transaction::{OWN_EPOCHS, Transactions};
+use crate::transaction::{OWN_EPOCHS, Timer, Transactions};
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 
@@ -59,5 +59,12 @@ impl<'a> Turn<'a> {
         let left = left.filter(|_| id.len() <= LONGEST_ID);
         self.room = left.ok_or(ErrorCode::UnknownServerError)?;
         Ok(())
+    }
+
+    /// Sets the timer that aborts a transaction. Kafka checks only at intervals, so it aborts half an interval late on average. That lets
+    /// the ten-second transactions of Kafka Streams outlast the failover of a broker.
+    pub fn time_out(&mut self, id: CompactString, left_ms: i64) {
+        let interval = self.int("transaction.abort.timed.out.transaction.cleanup.interval.ms");
+        self.set_timer(Timer::Timeout(id), left_ms + i64::from(interval) / 2);
     }
 }

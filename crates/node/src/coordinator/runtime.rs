@@ -102,7 +102,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         let can_commit = shard.partition.has_enough_in_sync();
         // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
         // again.
-        if M::means_to_write(&command) && !can_commit {
+        if !can_commit && shard.lock().machine()?.means_to_write(&command) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let (answer, begins) = {

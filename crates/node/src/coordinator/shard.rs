@@ -290,7 +290,8 @@ impl<M: Machine> State<M> {
 
     /// Replies depend on everything that was applied so far. So they wait for the open batch or, if there is none, for
     /// the last uncommitted one.
-    pub fn answer_in_order(&mut self, replies: Vec<(Ticket, M::Reply)>) {
+    pub fn answer_in_order(&mut self, mut replies: Vec<(Ticket, M::Reply)>) {
+        self.answer(replies.extract_if(.., |(_, reply)| M::is_immediate(reply)).collect());
         match (&mut self.batch, self.uncommitted.back_mut()) {
             (Some(batch), _) => batch.replies.extend(replies),
             (None, Some(last)) => last.replies.extend(replies),

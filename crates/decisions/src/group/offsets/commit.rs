@@ -9,6 +9,7 @@ use crate::group::size::LONGEST_TEXT;
 use crate::group::turn::Turn;
 use crate::group::{Client, Groups, consumer_dispatch};
 use ottla_base::config::BrokerConfig;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_schema::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
 use ottla_schema::offset_commit_response::{
@@ -33,7 +34,9 @@ impl Groups {
         client: &Client,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        self.check_commit(turn, client, request)?;
+        if holds(Rule::FenceMembers) {
+            self.check_commit(turn, client, request)?;
+        }
         check_topics(&turn.world.image, request.topics.iter().map(|topic| topic.topic_id))?;
         write(turn, request)
     }

@@ -262,7 +262,7 @@ fn a_producer_recovers_from_a_timeout_in_its_last_epoch() {
         (0..LAST_EPOCH).for_each(|_| assert!(driver.begin("x", None).is_ok()));
         let last = driver.begin("x", None).unwrap();
         assert_eq!(driver.add("x", last, &[0], 2), ErrorCode::None);
-        driver.sleep(i64::from(TIMEOUT_MS));
+        driver.sleep(2 * i64::from(TIMEOUT_MS));
         driver.settle();
         assert!(driver.end("x", last, COMMIT, 2).is_err());
         let mut recover = || {
@@ -288,6 +288,8 @@ fn open_transactions_are_aborted_after_their_timeout_even_after_a_reload() {
         if reloads {
             driver.reload();
         }
+        // Half of the interval at which Kafka looks for such transactions.
+        driver.sleep(5_000);
         assert_eq!(driver.state("x"), "Ongoing");
         driver.sleep(1_000);
         assert_eq!(driver.state("x"), "PrepareAbort");
