@@ -157,8 +157,9 @@ fn a_producer_without_retries_loses_nothing_when_its_login_expires() {
     let broker = users::broker(&folder.join("data"))
         .set("connections.max.reauth.ms", "3000")
         .start();
-    let mut admin = users::come(broker.address(), "admin");
-    assert_eq!(admin.create_topic("t", 1, &[]).unwrap(), 0);
+    // On a busy machine, this login may expire, too.
+    let create = |_| users::come(broker.address(), "admin").create_topic("t", 1, &[]).is_ok();
+    assert!((0..10).any(create));
     let file = folder.join("client.properties");
     let login =
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password=admin-secret;";

@@ -23,9 +23,13 @@ use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
 use std::io;
 use std::io::{BufReader, IsTerminal, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const HELP: &str = include_str!("../help/console-producer.txt");
 const PURPOSE: &str = "This tool helps to read data from standard input and publish it to Kafka.";
+
+/// Set by a signal to stop. With fast input, the last flush would never end otherwise.
+static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
 /// Kafka's class that reads the input. No other class is supported.
 const READER: &str = "org.apache.kafka.tools.LineMessageReader";
@@ -123,6 +127,10 @@ async fn send_all(
             let _ = output.write_all(b">").and_then(|()| output.flush());
         }
         let line = lines.next().map_err(|error| Ended::failed(error.to_string()))?;
+        if IS_STOPPING.load(Ordering::Relaxed) {
+            // `finish_when_stopped` ends the process.
+            std::future::pending::<()>().await;
+        }
         let Some(line) = line else { break };
         let Parts { key, value, headers } = form.split(&line, number)?;
         let record = Outgoing {
@@ -156,6 +164,7 @@ fn finish_when_stopped(producer: Arc<Producer>) -> Result<(), Ended> {
     let asked = system::stop_signal().map_err(Ended::failed)?;
     system::spawn(async move {
         let signal = asked.await;
+        IS_STOPPING.store(true, Ordering::Relaxed);
         producer.flush().await;
         system::end(ended::by_signal(signal).into());
     });

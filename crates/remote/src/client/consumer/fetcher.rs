@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 /// Last version of Fetch that only a leader answers. A former leader that copies the log anew would call valid offsets out of range.
 const NEWEST: i16 = 10;
 
-/// What a fetch asks of one partition.
+/// The position from which one partition is fetched.
 pub struct FetchFrom {
     pub topic: CompactString,
     pub partition: i32,
@@ -38,6 +38,8 @@ pub struct Fetcher {
     requests: mpsc::Sender<Vec<FetchFrom>>,
     /// Whether a request is in flight, or its response has not been processed yet.
     pub is_busy: bool,
+    /// Number of requests so far.
+    asked: usize,
     /// Dropping this cancels the task.
     _task: Tasks<()>,
 }
@@ -68,12 +70,17 @@ impl Fetcher {
         Fetcher {
             requests,
             is_busy: false,
+            asked: 0,
             _task: task,
         }
     }
 
     /// Starts a fetch from these positions without waiting for it.
-    pub fn ask(&mut self, wanted: Vec<FetchFrom>) {
+    pub fn ask(&mut self, mut wanted: Vec<FetchFrom>) {
+        // Each partition comes first in its turn, because only the first one may exceed the size limits.
+        let turn = self.asked.checked_rem(wanted.len()).unwrap_or(0);
+        wanted.rotate_left(turn);
+        self.asked = self.asked.wrapping_add(1);
         self.is_busy = self.requests.try_send(wanted).is_ok();
     }
 }

@@ -276,7 +276,7 @@ impl Consumer {
     pub async fn poll(
         &mut self,
         until: Instant,
-        visit: &mut dyn FnMut(&Arrived<'_>) -> bool,
+        visit: &mut impl FnMut(&Arrived<'_>) -> bool,
     ) -> Result<usize, Failure> {
         loop {
             if let Some(member) = &self.member {

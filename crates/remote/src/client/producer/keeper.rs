@@ -97,6 +97,7 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
             shared: Arc::clone(shared),
             broker: *broker,
             wake,
+            throttled_until: Instant::now(),
         };
         senders.spawn(sender.run());
     }

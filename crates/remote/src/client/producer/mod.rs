@@ -144,7 +144,9 @@ impl Producer {
                     }
                     return Ok(());
                 }
-                Appended::NoTopic => self.shared.asked.notify_one(),
+                // Only once, because the keeper wakes this task after each of its rounds.
+                Appended::NoTopic if until.is_none() => self.shared.asked.notify_one(),
+                Appended::NoTopic => {}
                 Appended::NoRoom => self.shared.state.lock().wake_senders(),
             }
             let until = *until.get_or_insert_with(|| Instant::now() + settings.max_block);

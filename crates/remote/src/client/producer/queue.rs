@@ -179,9 +179,9 @@ pub struct Queue {
     pub in_flight: usize,
     /// Set after a failure. Nothing is sent before this time, or while other batches are in flight.
     paused: Option<Instant>,
-    /// Whether the partition has a batch with the current producer id. Until then it accepts any sequence number, so the second batch
+    /// Whether several numbered batches may be in flight. At first the partition accepts any sequence number, so the second batch
     /// could overtake a first one that is refused.
-    pub has_delivered: bool,
+    pub may_pipeline: bool,
     next_order: u64,
     /// Sequence number of the first record in the next batch that is numbered.
     next_sequence: i64,
@@ -198,7 +198,7 @@ impl Queue {
             open: None,
             in_flight: 0,
             paused: None,
-            has_delivered: false,
+            may_pipeline: false,
             next_order: 0,
             next_sequence: 0,
         }
@@ -253,7 +253,7 @@ impl Queue {
             // Batches in flight may fail, too, and must then be sent again in their order.
             Some(_) if self.in_flight > 0 => None,
             Some(until) => Some(due.max(until)),
-            None if self.in_flight > 0 && self.next_sequence > 0 && !self.has_delivered => None,
+            None if self.in_flight > 0 && self.next_sequence > 0 && !self.may_pipeline => None,
             None => Some(due),
         }
     }
@@ -291,7 +291,7 @@ impl Queue {
         let place = self.waiting.partition_point(|other| other.order < batch.order);
         self.waiting.insert(place, batch);
         // No broker can have stored a batch after one that it has not stored. If these kept their numbers, the producer would
-        // wait for them before it gets a new id, and they would wait for the batch that needs the new id.
+        // wait for them before it raises its epoch, and they would wait for the batch that needs the new epoch.
         let later = self.waiting.iter_mut().skip_while(|batch| batch.is_numbered());
         later.for_each(Batch::forget_number);
     }
@@ -306,9 +306,9 @@ impl Queue {
         self.in_flight + self.waiting.iter().filter(|batch| batch.is_numbered()).count()
     }
 
-    /// Starts again at sequence number 0, for a new producer id.
+    /// Starts again at sequence number 0, for a new epoch.
     pub fn renumber(&mut self) {
-        (self.next_sequence, self.has_delivered) = (0, false);
+        (self.next_sequence, self.may_pipeline) = (0, false);
     }
 
     /// Removes batches that have waited since before this time.
@@ -352,7 +352,7 @@ mod tests {
             open.builder.push(1, None, Some(b"v"), &[]);
             open.marks.push(*mark);
         }
-        queue.has_delivered = true;
+        queue.may_pipeline = true;
         queue
     }
 
@@ -405,7 +405,7 @@ mod tests {
             take(&mut queue).is_none(),
             "the first batch of a producer id goes alone"
         );
-        queue.has_delivered = true;
+        queue.may_pipeline = true;
         assert_eq!(sent(&mut take(&mut queue).unwrap()), (12, 1));
     }
 
@@ -417,7 +417,7 @@ mod tests {
             open.builder.push(1, Some(b"k"), Some(&[mark]), &[(b"h", None)]);
             open.marks.push(mark.into());
         }
-        queue.has_delivered = true;
+        queue.may_pipeline = true;
         let mut whole = take(&mut queue).unwrap();
         whole.bytes(None, Compression::of(record::Codec::Gzip), false);
         queue.in_flight -= 1;

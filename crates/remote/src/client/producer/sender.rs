@@ -8,6 +8,7 @@ use crate::client::link::Link;
 use crate::client::producer::queue::Batch;
 use crate::client::producer::{Delivery, Shared};
 use compact_str::CompactString;
+use ottla_base::clock::milliseconds;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system::Instant;
@@ -67,11 +68,13 @@ pub(super) struct Sender {
     pub broker: NodeId,
     /// Notified when a batch for this broker may have become due.
     pub wake: Arc<Notify>,
+    /// The broker reads no request before this time, because the producer has exceeded a quota (KIP-219).
+    pub throttled_until: Instant,
 }
 
 impl Sender {
     /// Runs until the task is cancelled.
-    pub async fn run(self) {
+    pub async fn run(mut self) {
         let mut flying = VecDeque::new();
         let mut link = None;
         loop {
@@ -90,7 +93,7 @@ impl Sender {
 
     /// Sends the batches that are due. If there are none, waits for a response or until a batch is due.
     /// An error means that the connection is lost.
-    async fn step(&self, link: &mut Option<Link>, flying: &mut VecDeque<Flying>) -> io::Result<()> {
+    async fn step(&mut self, link: &mut Option<Link>, flying: &mut VecDeque<Flying>) -> io::Result<()> {
         let settings = &self.shared.settings;
         // A request into such a connection would be lost for good with `acks=0` or `retries=0`.
         link.take_if(|link| flying.is_empty() && (link.connection.is_stale() || link.connection.is_closed()));
@@ -98,7 +101,12 @@ impl Sender {
         let may_send = flying.len() < settings.in_flight && !is_expiring;
         let mut due = None;
         if may_send {
-            due = self.shared.state.lock().due(self.broker, settings);
+            due = self
+                .shared
+                .state
+                .lock()
+                .due(self.broker, settings)
+                .map(|due| due.max(self.throttled_until));
         }
         if due.is_some_and(|due| due <= Instant::now()) {
             let Some(link) = self.connected(link).await else {
@@ -123,6 +131,9 @@ impl Sender {
         tokio::select! {
             answer = answer => {
                 let answer = answer?;
+                let throttle = milliseconds(answer.throttle_time_ms);
+                self.throttled_until = Instant::now() + throttle;
+                flying.iter_mut().for_each(|request| request.until += throttle);
                 if let Some(first) = flying.pop_front() {
                     self.hear(first.batches, &answer);
                 }
@@ -284,7 +295,7 @@ impl Sender {
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
                 if settings.idempotent && settings.transactional_id.is_none() =>
             {
-                // If no earlier batch is waiting to fill the gap, only a new producer id helps.
+                // If no earlier batch is waiting to fill the gap, only a new epoch helps.
                 if queue.is_first(&batch) {
                     batch.forget_number();
                     state.renewing = true;
@@ -301,6 +312,8 @@ impl Sender {
             }
             code if may_pass(code) && batch.failures < settings.retries => {
                 batch.failures += 1;
+                // Otherwise each timeout would use up a retry of all batches behind this one.
+                queue.may_pipeline = false;
                 queue.again(batch, Instant::now() + settings.retry_backoff);
                 state.stale = true;
                 self.shared.asked.notify_one();
@@ -316,7 +329,7 @@ impl Sender {
         };
         if let Some(queue) = state.queues.get_mut(index) {
             queue.in_flight -= 1;
-            queue.has_delivered |= outcome.is_ok();
+            queue.may_pipeline |= outcome.is_ok();
         }
         Some(SettledBatch {
             topic,

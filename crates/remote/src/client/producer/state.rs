@@ -32,7 +32,7 @@ pub struct SendState {
     buffered: usize,
     /// `None` until InitProducerId has been answered, and always for a producer that is not idempotent.
     pub identity: Option<Identity>,
-    /// A sequence number is missing for good. When no numbered batch is left, the producer gets a new id, and numbering
+    /// A sequence number is missing for good. When no numbered batch is left, the producer raises its epoch, and numbering
     /// starts again.
     pub renewing: bool,
     /// Whether a flush is waiting. Batches then do not linger.
@@ -156,9 +156,12 @@ impl SendState {
         };
         let mut taken = Vec::new();
         let mut size = 0;
-        for (index, queue) in self.queues.iter_mut().enumerate() {
-            if queue.leader == Some(broker)
-                && (queue.is_enlisted || settings.transactional_id.is_none())
+        // The oldest batches go first, so that a busy partition cannot fill every request.
+        let led = self.queues.iter_mut().enumerate();
+        let mut led = Vec::from_iter(led.filter(|(_, queue)| queue.leader == Some(broker)));
+        led.sort_by_key(|(_, queue)| queue.due(Duration::ZERO));
+        for (index, queue) in led {
+            if (queue.is_enlisted || settings.transactional_id.is_none())
                 && let Some(batch) = queue.take(now, limits)
             {
                 size += batch.size;
@@ -213,18 +216,20 @@ impl SendState {
         waiting.map(|queue| (queue.topic.clone(), queue.partition)).collect()
     }
 
-    /// Whether the producer can get a new id, because no numbered batch is left.
+    /// Whether the producer can raise its epoch, because no numbered batch is left.
     pub fn may_renew(&self) -> bool {
         self.renewing && self.queues.iter().all(|queue| queue.numbered() == 0)
     }
 
-    /// Drops the producer id, so that the keeper gets a new one. Call it only if `may_renew` allows it.
+    /// Raises the epoch, so that brokers refuse late requests with the old numbers (KIP-360). After the last epoch, the keeper gets a new
+    /// producer id. Call it only if `may_renew` allows it.
     pub fn renew(&mut self) {
-        self.identity = None;
+        self.identity = self.identity.and_then(|(id, epoch)| Some((id, epoch.checked_add(1)?)));
         self.renewing = false;
         for queue in &mut self.queues {
             queue.renumber();
         }
+        self.wake_senders();
     }
 
     /// Updates a topic from its metadata.
