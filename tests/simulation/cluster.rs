@@ -90,6 +90,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.snapshot.update.records.per.snapshot", "20"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.initialize.retry.interval.ms", "3000"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
     ("group.min.session.timeout.ms", "3000"),
     ("group.consumer.min.session.timeout.ms", "3000"),
     ("group.consumer.session.timeout.ms", "3000"),

@@ -34,6 +34,7 @@ mod replicas;
 mod run;
 mod seeds;
 mod stories;
+mod tools;
 mod topics;
 mod transactions;
 mod wiretap;

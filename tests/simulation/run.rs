@@ -18,6 +18,7 @@ use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
 use crate::stories::{CLUSTER, FULL_STOP, Layout, OUTAGE, Story};
+use crate::tools::Tools;
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use crate::transactions;
@@ -236,6 +237,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     let (leave, leaving) = watch::channel(false);
     let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
     let group = clients.start_group(&history, &stopping);
+    let tools = clients.start_tools(&history, &stopping);
     // Runs on the clients' host, so that it survives faults until it is aborted.
     let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
@@ -259,9 +261,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
         history.waited_for(format_args!("{busy:?} still wait, long after all is well"));
         return Admin::new(history).describe().await;
     };
-    if timeout(PATIENCE, group.judge()).await.is_err() {
-        history.waited_for("the last member of the group does not get all partitions");
-    }
+    judge_groups(&group, tools.as_deref(), &history).await;
     if !judge(&history, &transactions).await {
         return;
     }
@@ -282,6 +282,17 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     }
     if !is_alone() {
         compare(&history, queue.is_some());
+    }
+}
+
+async fn judge_groups(group: &Group, tools: Option<&Tools>, history: &History) {
+    if timeout(PATIENCE, group.judge()).await.is_err() {
+        history.waited_for("the last member of the group does not get all partitions");
+    }
+    if let Some(tools) = tools
+        && timeout(PATIENCE, tools.read_the_rest()).await.is_err()
+    {
+        history.waited_for("the tools have skipped a record");
     }
 }
 
@@ -402,6 +413,20 @@ impl Clients {
             }
         }
         group
+    }
+
+    /// Tools take part in half of the runs in which no record may be lost or changed.
+    fn start_tools(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) -> Option<Arc<Tools>> {
+        let has_tools = Focus::of_this_run() == Focus::Partitions && !is_alone() && chance::once_in(2);
+        let tools = has_tools.then(|| Tools::new(history.clone()))?;
+        self.add("producing tool".into(), tools.clone().produce(stopping.clone()));
+        for number in 0..2 {
+            self.add(
+                format!("consuming tool {number}"),
+                tools.clone().consume(stopping.clone()),
+            );
+        }
+        Some(tools)
     }
 
     /// Starts two share consumers for each partition of the group. Its member stays until `leaving` changes.

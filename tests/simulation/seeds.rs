@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const TWICE: u64 = 3;
 
 /// Rules in `ottla_base::system::rules` that can be switched off.
-const RULES: [&str; 10] = [
+const RULES: [&str; 12] = [
     "WaitForReplicas",
     "CheckBrokerEpochs",
     "HideUncommitted",
@@ -24,6 +24,8 @@ const RULES: [&str; 10] = [
     "BumpEpochs",
     "EndAbandoned",
     "CopyDoubtful",
+    "FenceMembers",
+    "DropAbandonedRequests",
 ];
 /// The same for `Focus::Quorum`. The quorum's own simulation in `ottla-decisions` covers its other rules, too.
 const RULES_OF_QUORUM: [&str; 8] = [
@@ -37,7 +39,10 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 32] = [
+const RULES_OF_STORIES: [(&str, &str); 35] = [
+    ("DoubtOrphans", "orphaned-copy-has-a-hole"),
+    ("FindLastMarker", "marker-lost-after-a-roll"),
+    ("CountEmptyLogs", "empty-logs-after-blackout"),
     ("PauseCompaction", "follower-has-outdated-policy"),
     ("DropAbandonedFetches", "share-consumers-leave"),
     ("AwaitMissing", "damaged-coordinator-may-write-alone"),

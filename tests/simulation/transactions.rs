@@ -114,7 +114,7 @@ impl Producer {
 }
 
 /// The producer cannot continue this transaction.
-struct GivenUp;
+pub struct GivenUp;
 
 impl Transactional {
     /// Writes transactions until it is told to stop. Returns all of them in order.
@@ -214,6 +214,21 @@ impl Transactional {
         self.insist(&mut producer, partition, "committed").await;
         before_commit.await;
         self.end(&mut producer, true).await.is_ok()
+    }
+
+    /// Aborts the record "aborted", and commits "committed" in the same epoch. `before_commit` runs while the second transaction is open.
+    pub async fn share_an_epoch(
+        &self,
+        partition: Partition,
+        before_commit: impl Future<Output = ()>,
+    ) -> Result<(), GivenUp> {
+        let mut producer = self.producer(Epochs::Shared);
+        self.begin(&mut producer, LONG).await;
+        self.send(&mut producer, partition, &["aborted".into()]).await?;
+        self.end(&mut producer, false).await?;
+        self.send(&mut producer, partition, &["committed".into()]).await?;
+        before_commit.await;
+        self.end(&mut producer, true).await
     }
 
     /// Sends the first record of a transaction until it is acknowledged, with hardly a pause.

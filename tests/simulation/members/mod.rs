@@ -4,6 +4,7 @@
 mod classic;
 mod commits;
 mod consumer;
+pub mod scenes;
 
 use crate::client::{Client, GROUP};
 use crate::committers::{commit_request, fetch_offset, send_commit};
@@ -57,13 +58,18 @@ struct Member {
 
 impl Group {
     pub fn new(history: Arc<History>) -> Arc<Group> {
+        let protocols: &[Protocol] = match chance::below(3) {
+            0 => &[Protocol::Classic],
+            1 => &[Protocol::Consumer],
+            _ => &[Protocol::Classic, Protocol::Consumer],
+        };
+        Group::with(history, protocols)
+    }
+
+    fn with(history: Arc<History>, protocols: &'static [Protocol]) -> Arc<Group> {
         Arc::new(Group {
             history,
-            protocols: match chance::below(3) {
-                0 => &[Protocol::Classic],
-                1 => &[Protocol::Consumer],
-                _ => &[Protocol::Classic, Protocol::Consumer],
-            },
+            protocols,
             commits: (0..NUMBERS.partitions).map(|_| Mutex::default()).collect(),
         })
     }

@@ -5,6 +5,7 @@ use crate::cluster::CONTROLLER;
 use crate::committers::Committer;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, lose_unflushed_changes, take_copy};
+use crate::members::scenes::come_and_go_without_followers;
 use crate::queues::{self, Queue};
 use crate::readers::read_all;
 use crate::replicas;
@@ -26,6 +27,12 @@ use tokio::time::{sleep, timeout};
 pub const ALL: &[Story] = &[
     story("share-consumers-leave", CLUSTER, |stage| {
         Box::pin(share_consumers_leave(stage))
+    }),
+    story("marker-lost-after-a-roll", ALONE, |stage| {
+        Box::pin(marker_lost_after_a_roll(stage))
+    }),
+    story("members-without-followers", CLUSTER, |stage| {
+        Box::pin(come_and_go_without_followers(stage.history.clone()))
     }),
     story("lost-page-of-offsets", ALONE, |stage| {
         Box::pin(lost_page_of_offsets(stage))
@@ -508,6 +515,30 @@ async fn create_parts_again() {
         ..Default::default()
     };
     let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
+}
+
+/// A segment rolls during a transaction that shares its epoch with the previous one. Then a power failure takes its marker.
+async fn marker_lost_after_a_roll(stage: &Stage) {
+    let (partition, name, history) = (PARTS.partition(0), "rolled".into(), stage.history.clone());
+    let (producer, folder) = (
+        Transactional { name, history },
+        stage.cluster.folder(1).join(partition.to_string()),
+    );
+    let roll = || async {
+        stage.write_sized(partition, 2, PARTS.largest, PATIENCE).await;
+        sleep(Duration::from_secs(4)).await;
+    };
+    // The producer sometimes gives up.
+    while producer.share_an_epoch(partition, roll()).await.is_err() {}
+    sleep(Duration::from_millis(100)).await;
+    stage.fail_in_turn([1]).await;
+    let marker = stage.history.last_acknowledged(partition).unwrap_or(0) + 1;
+    std::fs::write(folder.join(format!("{marker:020}.log")), []).expect("the folder of a node that does not run");
+    stage.cluster.start(1);
+    let all = timeout(PATIENCE, read_all(partition, &stage.history)).await;
+    if !all.is_ok_and(|all| all.values().any(|value| value == "committed")) {
+        stage.history.wrong("the committed record cannot be read");
+    }
 }
 
 /// A process with many share consumers ends while their fetches wait. These must not use up the deliveries of the next record.

@@ -9,6 +9,7 @@ mod late_requests;
 mod outage;
 mod outdated_configs;
 mod partitions;
+mod tools;
 
 pub use full_stop::FULL_STOP;
 pub use outage::OUTAGE;
@@ -81,6 +82,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,
+        tools::ALL,
         &[OUTAGE, FULL_STOP],
     ]
     .into_iter()
@@ -172,7 +174,7 @@ impl Stage {
     }
 
     /// Lets the power of these brokers fail. Each is fenced before the next one fails, and has flushed all its files.
-    async fn fail_in_turn(&self, brokers: [HostId; 3]) {
+    async fn fail_in_turn<const N: usize>(&self, brokers: [HostId; N]) {
         for broker in brokers {
             self.cluster.kill(broker).await;
             disk::flush_all(&self.cluster.folder(broker)).expect("the folder of a node that does not run");

@@ -101,6 +101,12 @@ pub const ALL: &[Story] = &[
     story("hole-is-not-copied", CLUSTER, |stage| {
         Box::pin(hole_is_not_copied(stage))
     }),
+    story("empty-logs-after-blackout", CLUSTER, |stage| {
+        Box::pin(empty_logs_after_blackout(stage))
+    }),
+    story("orphaned-copy-has-a-hole", CLUSTER, |stage| {
+        Box::pin(orphaned_copy_has_a_hole(stage))
+    }),
     story("all-lost-power", CLUSTER, |stage| {
         Box::pin(last_leader_lost_power(stage, true))
     }),
@@ -414,6 +420,37 @@ async fn last_leader_lost_power(stage: &Stage, is_harder: bool) {
     stage.write(partition, 1).await;
     stage.let_lead(3).await;
     stage.judge(partition).await;
+}
+
+/// Only the copy of a move is left of a replica, and a power failure has taken one of its segments.
+async fn orphaned_copy_has_a_hole(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    stage.write_sized(partition, 8, PARTS.largest, PATIENCE).await;
+    stage.let_lead(1).await;
+    stage.fail_in_turn([3]).await;
+    let folder = stage.cluster.folder(3).join(partition.to_string());
+    let lost = std::fs::remove_file(folder.join(format!("{:020}.log", 2)));
+    let renamed = std::fs::rename(&folder, folder.with_extension(format!("{:032}-future", 1)));
+    lost.and(renamed).expect("the folder of a node that does not run");
+    stage.cluster.start(3);
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// All brokers lose power, and one runs afterwards but never fetches. One partition never had records, and one has deleted them all.
+async fn empty_logs_after_blackout(stage: &Stage) {
+    let emptied = NUMBERS.partition(0);
+    stage.write(emptied, 3).await;
+    let end = stage.history.last_acknowledged(emptied).unwrap_or(0) + 1;
+    Admin::new(stage.history.clone()).delete_below(emptied, end).await;
+    stage.let_lead(3).await;
+    stage.fail_in_turn([1, 2, 3]).await;
+    net::cut(1, 3);
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    for partition in [emptied, NUMBERS.partition(1)] {
+        stage.write(partition, 1).await;
+        stage.judge(partition).await;
+    }
 }
 
 /// The last leader has lost its first segment. One follower lacks only the latest records, and the other one nearly all.
