@@ -96,7 +96,9 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
         if end < to + LONGER_THAN_IN_A_HEADER && is_read {
             let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count() as u64;
             let has_zeroed_offset = at == from && zeros == length && zeros > zeros_of_header;
-            if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || has_zeroed_offset {
+            // A sector may have reached the disk in the middle of a write, and lack only its last byte.
+            let is_torn = may_be_torn && zeros > 0 && end % SECTOR == 0 && end <= to;
+            if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || is_torn || has_zeroed_offset {
                 return Ok(true);
             }
         }

@@ -181,6 +181,7 @@ fn an_unreplicated_log_ends_before_a_sector_or_a_write_that_was_never_flushed() 
         "sector",
         "rest of a sector",
         "end of a sector",
+        "last byte of a sector",
         "end of a closed segment",
     ] {
         let mut stopped = stopped(false, false);
@@ -190,6 +191,7 @@ fn an_unreplicated_log_ends_before_a_sector_or_a_write_that_was_never_flushed() 
             "sector" => file.write_all_at(&[0; 512], PAGE + 1024),
             "rest of a sector" => file.write_all_at(&vec![0; 1024 - second as usize], second),
             "end of a sector" => file.write_all_at(&[0; 100], 1024 - 100),
+            "last byte of a sector" => file.write_all_at(&[0], 1023),
             _ => file.set_len(second),
         }
         .unwrap();
