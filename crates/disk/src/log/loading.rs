@@ -19,6 +19,7 @@ use crate::storage::{checkpoint, folder, limits, partition_metadata};
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::crash_point;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, PartitionId, Timestamp, Uuid};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -397,7 +398,7 @@ impl LogDirs {
                 report.loaded += 1;
                 report.recovered_bytes += opened.scanned_bytes;
                 report.cut_bytes += opened.cut_bytes;
-                if log.doubtful_from().is_some() {
+                if log.doubtful_from().is_some() && !found.is_future {
                     report.doubtful.push((log.topic_id(), log.partition()));
                 }
                 let complete = opened.deleted_below..opened.lost_from.unwrap_or(log.end_offset());
@@ -554,7 +555,9 @@ impl LogDirs {
             let log = Log::create(place, settings, now)?;
             return Ok(Opened::Log(Box::new(log), OpenReport::default()));
         }
-        let replicated = !found.is_future && catalogue.is_replicated(&found.topic, found.partition);
+        // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
+        let replicated =
+            (!found.is_future || holds(Rule::DoubtOrphans)) && catalogue.is_replicated(&found.topic, found.partition);
         let how = found.how_to_open(topic_id, replicated, now);
         let (log, report) = Log::open(place, settings, &how)?;
         Ok(Opened::Log(Box::new(log), report))

@@ -16,7 +16,6 @@ use ottla_base::clock::SharedClock;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::protocol::topics;
 use ottla_base::record::validate::Rejection;
-use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
@@ -319,13 +318,12 @@ impl Hosting {
         });
         for copy in &orphans {
             let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
-            // The controller's record may be that of an earlier move. The copy was then never flushed, and may have holes anywhere.
+            // The controller's record may be that of an earlier move. So it is unknown how much the copy lacks.
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
             if known.is_some_and(|known| known.replicas.len() > 1)
-                && holds(Rule::DoubtOrphans)
-                && let Err(error) = copy.log.doubt(0)
+                && let Err(error) = copy.log.note_missing_until(Offset::MAX)
             {
-                error!("the copy of {name} cannot be marked as doubtful: {error}");
+                error!("the copy of {name} cannot be marked as incomplete: {error}");
                 continue;
             }
             match self.dirs.promote(copy) {

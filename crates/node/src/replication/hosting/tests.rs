@@ -321,7 +321,13 @@ async fn a_complete_copy_replaces_its_lost_log_but_is_not_elected_before_it_has_
     about_to_move(&folder).await.stop();
     let broker = Broker::start(&folder, &[("two", TWO)], TWO);
     assert_eq!(broker.placed().await, [directory::LOST]);
-    assert_eq!(broker.hosting.dirs.get("t", 0).unwrap().end_offset(), 1);
+    let log = broker.hosting.dirs.get("t", 0).unwrap();
+    assert_eq!((log.end_offset(), log.doubtful_from()), (1, Some(1)));
+    assert_eq!(
+        log.missing_until(),
+        Some(i64::MAX),
+        "as a last leader, it waits for the others"
+    );
 }
 
 #[tokio::test]
