@@ -261,7 +261,7 @@ impl Log {
         producers.check(batch, judge).or_else(|rejection| {
             let expired_at = judge.now.saturating_sub(settings.producer_id_expiration_ms);
             if rejection.code == ErrorCode::OutOfOrderSequenceNumber
-                && producers.forget_outdated(&batch.header, self.cleaned_to(), expired_at)
+                && producers.forget_outdated(&batch.header, expired_at)
             {
                 return producers.check(batch, judge);
             }

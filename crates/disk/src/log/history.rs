@@ -80,7 +80,6 @@ impl Log {
         let (producers, snapshot) = load.producers(&snapshots)?;
         load.verify_replayed(&producers, snapshot)?;
         writer.producers = producers;
-        writer.producers.loaded_to = end;
         writer.producers.on_high_watermark(self.high_watermark());
         writer.last_snapshot = snapshot;
         load.broken

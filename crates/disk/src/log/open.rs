@@ -409,7 +409,6 @@ impl Opening<'_> {
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
-        producers.loaded_to = end_offset;
         let may_lack_markers = self.note_unchecked(&producers)?;
         Ok(Beginning {
             settings: self.settings.clone(),

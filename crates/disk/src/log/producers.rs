@@ -167,8 +167,6 @@ pub struct Producers {
     pub verifications: Verifications,
     /// Where the latest gap begins that this replica has copied.
     pub last_gap: Option<Offset>,
-    /// The log end offset when this state was loaded. `last_gap` does not cover the records before it.
-    pub loaded_to: Offset,
 }
 
 impl Producers {
@@ -294,13 +292,12 @@ impl Producers {
 
     /// Forgets the producer of a batch that skips sequence numbers, if an earlier leader may have let it expire and then compacted the
     /// batches with these numbers away. Returns whether it did.
-    pub fn forget_outdated(&mut self, header: &BatchHeader, cleaned_to: Option<Offset>, expired_at: Timestamp) -> bool {
-        let unknown_below = cleaned_to.map(|cleaned_to| cleaned_to.min(self.loaded_to));
+    pub fn forget_outdated(&mut self, header: &BatchHeader, expired_at: Timestamp) -> bool {
         let is_outdated = self.get(header.producer_id).is_some_and(|known| {
             (header.producer_epoch, header.base_sequence) > (known.epoch, known.last_sequence())
                 && known.txn_first_offset.is_none()
                 && known.last_timestamp <= expired_at
-                && Some(known.last_offset()) < self.last_gap.max(unknown_below)
+                && Some(known.last_offset()) < self.last_gap
         });
         is_outdated && self.known.remove(&header.producer_id).is_some()
     }
