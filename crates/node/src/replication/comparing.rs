@@ -408,7 +408,8 @@ impl Partition {
 
     /// Whether this replica is neither new nor in the middle of a repair.
     fn is_original(&self, log: &Log) -> bool {
-        log.doubtful_from().is_none() && log.end_of_spares().is_none() && !self.held().is_being_added
+        let was_lost = self.brokers.placements.lacks(&(self.topic_id, self.index));
+        !was_lost && log.doubtful_from().is_none() && log.end_of_spares().is_none() && !self.held().is_being_added
     }
 
     /// Call this when the leader has served a fetch. It will not make way for this follower any more.
