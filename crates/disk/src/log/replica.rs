@@ -622,30 +622,34 @@ impl Log {
         header_at(&self.segments(), offset)
     }
 
-    /// Header of a producer's last batch below `end`. `None` if there is none among a million offsets, or if they cannot be read.
-    pub fn previous_batch_of(&self, id: ProducerId, end: Offset) -> Option<BatchHeader> {
-        const STEP: Offset = 1_000;
-        // Batches can only be read forwards, so the search goes back in steps.
-        let ends = (0..1_000).map(|steps| end - steps * STEP);
-        for end in ends.take_while(|end| *end > self.log_start()) {
-            let (mut next, mut found) = ((end - STEP).max(self.log_start()), None);
-            while next < end {
-                let headers = self
-                    .read(next, 1 << 20, true, Offset::MAX)
-                    .ok()?
-                    .headers_before(end)
-                    .ok()?;
-                next = headers.last()?.1.next_offset().max(next + 1);
-                let mut headers = headers.into_iter().map(|(_, header)| header);
-                found = headers
-                    .rfind(|header| header.producer_id == id && header.base_offset < end)
-                    .or(found);
+    /// Header of a producer's last batch below `end`. `None` if it lies far back, or behind a gap that may have had a later one.
+    pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
+        const MOST_BATCHES: usize = 50_000;
+        const OFFSETS_AT_ONCE: Offset = 1_000;
+        let mut headers = Vec::new();
+        for _ in 0..MOST_BATCHES {
+            if headers.is_empty() {
+                // Batches can only be read forwards, so the search goes back in steps.
+                headers = self.headers_between((end - OFFSETS_AT_ONCE).max(self.log_start()), end)?;
             }
-            if found.is_some() {
-                return found;
+            let header = headers.pop().filter(|header| header.next_offset() == end)?;
+            if header.producer_id == id {
+                return Some(header);
             }
+            end = header.base_offset;
         }
         None
+    }
+
+    /// `None` if they cannot be read. If a gap reaches up to `end`, the batch after it is included.
+    fn headers_between(&self, mut from: Offset, end: Offset) -> Option<Vec<BatchHeader>> {
+        let mut headers = Vec::new();
+        while from < end {
+            let slice = self.read(from, 1 << 20, true, Offset::MAX).ok()?;
+            headers.extend(slice.headers_before(end).ok()?.into_iter().map(|(_, header)| header));
+            from = headers.last()?.next_offset().max(from + 1);
+        }
+        Some(headers)
     }
 
     /// First offsets and producers of all open transactions.
