@@ -200,8 +200,18 @@ impl LogDirs {
         };
         // Old folders and copies of moves come last, because they are treated differently if the log itself cannot be opened.
         let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
-        let (mut replaced, current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
-        open(&current);
+        let (mut replaced, mut current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
+        // A folder that has appeared since a clean stop may be half a copy of another one, and must not win a tie.
+        let is_new = |folder: &FoundFolder| {
+            !folder
+                .checkpoints
+                .closed_sizes
+                .contains_key(&(folder.topic.clone(), folder.partition))
+        };
+        current.sort_by_cached_key(is_new);
+        let (closed, new) = current.split_at(current.partition_point(|folder| !is_new(folder)));
+        open(closed);
+        open(new);
         replaced.retain(|old| self.check_replaced(old, &current, catalogue, &mut shared.lock()));
         open(&replaced);
         open(&copies);

@@ -167,7 +167,7 @@ impl Hosting {
         self.remember_losses(&report.doubtful);
         let not_created = self.create_missing(&known, &report.doubtful, now);
         report.doubtful.extend(not_created);
-        self.mark_backups(image);
+        self.mark_backups(image, &BTreeSet::from_iter(outdated.iter().copied()));
         for warning in &report.warnings {
             warn!("{warning}");
         }
@@ -257,7 +257,7 @@ impl Hosting {
     }
 
     /// Marks the logs that come from a backup, so that they are compared with the others before they lead alone.
-    fn mark_backups(&self, image: &Image) {
+    fn mark_backups(&self, image: &Image, outdated: &BTreeSet<(Uuid, PartitionId)>) {
         // With eligible leader replicas, the controller takes the start of an unregistered broker for one after a crash.
         let may_be_old = image.broker(self.node_id).is_none() && !image.elr_enabled();
         for hosted in self.dirs.all() {
@@ -266,7 +266,10 @@ impl Hosting {
                 log.note_unproven_end();
             }
             let known = image.partition(log.topic_id(), log.partition());
-            if hosted.dir.is_backup()
+            // The old folder of a move does not know either how much it lacks.
+            let is_old = outdated.contains(&(log.topic_id(), log.partition()))
+                && known.is_some_and(|known| self.has_led_last(known));
+            if (hosted.dir.is_backup() || is_old)
                 && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
                 && let Err(error) = log.note_missing_until(Offset::MAX)
             {

@@ -1512,3 +1512,18 @@ fn two_threads_can_change_the_list_of_lost_replicas() {
         new
     );
 }
+
+#[test]
+fn a_folder_that_was_copied_after_a_clean_stop_does_not_replace_its_original() {
+    let broker = Broker::start();
+    (0..2).for_each(|partition| broker.create(partition));
+    broker.fill(1, 3);
+    broker.dirs.close_clean(1, 1, NOW);
+    let copy = broker.path("one/t-1");
+    std::fs::create_dir(&copy).unwrap();
+    for file in std::fs::read_dir(broker.path("two/t-1")).unwrap().flatten() {
+        std::fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+    }
+    let (broker, _) = broker.restart(false);
+    assert!(broker.path("two/t-1").exists() && !copy.exists());
+}
