@@ -282,7 +282,13 @@ impl Fetcher {
             }),
             _ => Err(rejection),
         });
-        self.settle(key, epoch, done);
+        match done {
+            // This is no progress, so the pauses keep growing.
+            Ok(standing) if matches!(meaning, Meaning::Compare(..)) => {
+                self.post.followed.lock().found(key, epoch, standing)
+            }
+            done => self.settle(key, epoch, done),
+        }
     }
 
     /// Runs `act` on a partition. A panic counts as an error of this partition, so that the others continue.
