@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const TWICE: u64 = 3;
 
 /// Rules in `ottla_base::system::rules` that can be switched off.
-const RULES: [&str; 12] = [
+const RULES: [&str; 11] = [
     "WaitForReplicas",
     "CheckBrokerEpochs",
     "HideUncommitted",
@@ -25,7 +25,6 @@ const RULES: [&str; 12] = [
     "EndAbandoned",
     "CopyDoubtful",
     "FenceMembers",
-    "DropAbandonedRequests",
 ];
 /// The same for `Focus::Quorum`. The quorum's own simulation in `ottla-decisions` covers its other rules, too.
 const RULES_OF_QUORUM: [&str; 8] = [
@@ -39,7 +38,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 35] = [
+const RULES_OF_STORIES: [(&str, &str); 36] = [
+    ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
     ("DoubtOrphans", "orphaned-copy-has-a-hole"),
     ("FindLastMarker", "marker-lost-after-a-roll"),
     ("CountEmptyLogs", "empty-logs-after-blackout"),

@@ -293,6 +293,10 @@ impl Transactional {
             one.offset = Some(offset);
             self.commit_offset(producer, offset).await?;
         }
+        if producer.epochs == Epochs::Shared {
+            // A late request of an earlier transaction does harm only while this one is open.
+            sleep(Duration::from_millis(chance::below(800))).await;
+        }
         let commit = !chance::once_in(4);
         if commit {
             one.outcome = Outcome::Unknown;
