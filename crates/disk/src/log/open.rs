@@ -621,6 +621,7 @@ impl Opening<'_> {
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
             is_dense: self.how.is_own && !self.was_compacted(),
             lost_power: self.how.lost_power(),
+            suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,
             ignores_epochs: !self.how.replicated && !self.settings.is_metadata_log,
         };
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;

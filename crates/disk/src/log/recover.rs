@@ -13,7 +13,7 @@ use crate::log::replica::aborted_between;
 use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
 use crate::storage::index_builder::IndexBuilder;
-use crate::storage::positioned::{lacks_a_page, read_at_most, will_read_sequentially};
+use crate::storage::positioned::{lacks_a_page, may_have_torn_sector, read_at_most, will_read_sequentially};
 use crate::storage::producer_snapshot;
 use crate::storage::scan::{LARGE_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Damage, Segment, SegmentError};
@@ -56,6 +56,8 @@ pub struct Flushed {
     pub is_dense: bool,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
+    /// Whether a single zero is enough to show a lost write. Not in the metadata log, where a wrong guess would remove whole topics.
+    pub suspects_any_zero: bool,
     /// Whether a batch with a wrong leader epoch is kept, because it cannot be copied again. Epochs also go back if a
     /// single node has lost the end of its metadata log.
     pub ignores_epochs: bool,
@@ -80,14 +82,14 @@ impl Flushed {
 /// Whether the log ends before this damage. That is so if a page is missing that was never flushed: what follows it was
 /// not flushed either.
 fn ends_before(segment: &Segment, damage: &Damage, flushed: Flushed) -> io::Result<bool> {
-    Ok(flushed.excludes(damage)
-        && lacks_a_page(
-            &*segment.file()?,
-            damage.from,
-            damage.to,
-            damage.first_offset,
-            flushed.lost_power,
-        )?)
+    if !flushed.excludes(damage) {
+        return Ok(false);
+    }
+    let (file, Damage { from, to, .. }) = (segment.file()?, damage);
+    Ok(
+        lacks_a_page(&file, *from, *to, damage.first_offset, flushed.lost_power)?
+            || (flushed.suspects_any_zero && may_have_torn_sector(&file, *from, *to)?),
+    )
 }
 
 /// Whether the file of a closed segment ends in the middle of its last batch, or has only zeros from there on. That

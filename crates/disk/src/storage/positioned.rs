@@ -96,13 +96,23 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
         if end < to + LONGER_THAN_IN_A_HEADER && is_read {
             let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count() as u64;
             let has_zeroed_offset = at == from && zeros == length && zeros > zeros_of_header;
-            // A sector may have reached the disk in the middle of a write, and lack only its last byte.
-            let is_torn = may_be_torn && zeros > 0 && end % SECTOR == 0 && end <= to;
-            if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || is_torn || has_zeroed_offset {
+            if (zeros > LONGER_THAN_IN_A_HEADER && (may_be_torn || zeros == length)) || has_zeroed_offset {
                 return Ok(true);
             }
         }
         at = end;
+    }
+    Ok(false)
+}
+
+/// Whether a sector ends with a zero between two positions. It may have reached the disk in the middle of a write.
+pub(crate) fn may_have_torn_sector(file: &File, from: u64, to: u64) -> io::Result<bool> {
+    for sector in from / SECTOR..to / SECTOR {
+        let mut last = [1];
+        read_at_most(file, &mut last, (sector + 1) * SECTOR - 1)?;
+        if last == [0] {
+            return Ok(true);
+        }
     }
     Ok(false)
 }
