@@ -1,65 +1,13 @@
 //! Notices requests that were held up until after their client had closed the connection.
 
+use crate::session::harm::Harm;
 use ottla_base::clock::Clock;
-use ottla_base::protocol::header::{Prefix, after_client_id};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, TcpStream, has_peer_just_closed};
-use ottla_schema::Message;
-use ottla_schema::alter_configs_request::AlterConfigsRequest;
-use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::end_txn_request::EndTxnRequest;
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::share_fetch_request::ShareFetchRequest;
-use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
 use std::time::Duration;
 
 /// A client that closes its connection right after a request still expects it to be carried out.
 const HELD_UP: Duration = Duration::from_secs(1);
-
-/// What a request could do if it ran after its client has left, and has perhaps gone on through a new connection.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Harm {
-    /// It could use up a delivery of the next records. So it ends as soon as its client leaves.
-    UsesUpDelivery,
-    /// It could set an offset back. So it does not begin if it was held up.
-    UndoesCommit,
-    /// It could hit a new topic of the same name, or bring back an old config or assignment. So it also stops waiting for a controller.
-    DeletesRecords,
-    /// It could join or end the next transaction of the same epoch. Nothing shows whether the network has delayed it, so it never begins.
-    HitsNextTransaction,
-}
-
-impl Harm {
-    /// Reads only the first bytes of the request.
-    pub fn of(frame: &[u8]) -> Option<Harm> {
-        let Prefix { key, version, .. } = Prefix::read(frame)?;
-        match key {
-            ProduceRequest::KEY => shares_an_epoch(frame, version).then_some(Harm::HitsNextTransaction),
-            TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY if version <= 4 => Some(Harm::HitsNextTransaction),
-            TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesCommit),
-            ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(Harm::UsesUpDelivery),
-            DeleteTopicsRequest::KEY
-            | AlterPartitionReassignmentsRequest::KEY
-            | AlterConfigsRequest::KEY
-            | IncrementalAlterConfigsRequest::KEY => Some(Harm::DeletesRecords),
-            _ => None,
-        }
-    }
-}
-
-/// Whether a Produce request is transactional, and of a version in which all transactions of a producer have the same epoch.
-fn shares_an_epoch(frame: &[u8], version: i16) -> bool {
-    match version {
-        // The transactional id follows the client id. Its length is -1 if there is none.
-        3..=8 => matches!(after_client_id(frame), Some([0..=0x7f, ..])),
-        // Here, the number of tagged fields comes first, and the length is 0 if there is no id.
-        9..=11 => matches!(after_client_id(frame), Some([0, 1..=0xff, ..])),
-        _ => false,
-    }
-}
 
 /// What a connection knows about the departure of its client.
 pub struct Departure {

@@ -6,6 +6,7 @@
 pub(crate) mod access;
 pub(crate) mod authentication;
 pub(crate) mod context;
+pub(crate) mod harm;
 pub(crate) mod logins;
 pub(crate) mod memory;
 pub(crate) mod outcome;
