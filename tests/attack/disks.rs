@@ -3,8 +3,11 @@
 use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::Client;
+use crate::support::cluster::{Cluster, DIRS, PATIENCE};
 use crate::support::{Start, TestFolder};
-use std::time::Duration;
+use ottla_schema::metadata_response::MetadataResponse;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 #[test]
 fn creating_a_topic_on_a_slow_disk_does_not_delay_other_clients() {
@@ -17,4 +20,27 @@ fn creating_a_topic_on_a_slow_disk_does_not_delay_other_clients() {
     assert_eq!(created, 0);
     assert!(faults.syncs() > 0);
     assert!(waited < stranger::TOO_LONG, "{waited:?}");
+}
+
+#[test]
+fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
+    let mut cluster = Cluster::start(&[("replica.high.watermark.checkpoint.interval.ms", "100")]);
+    let faults = Faults::new(&cluster.home(2));
+    cluster.take(2).stop();
+    cluster.start_broker_with(2, |start| faults.under(start));
+    cluster.create_topic("t", &[1, 2]);
+    let checkpoints = DIRS.map(|dir| cluster.home(2).join(dir).join("replication-offset-checkpoint"));
+    let has_topic = |file: &&PathBuf| std::fs::read_to_string(file).is_ok_and(|text| text.contains("t 0 0"));
+    let until = Instant::now() + PATIENCE;
+    let checkpoint = loop {
+        if let Some(file) = checkpoints.iter().find(has_topic) {
+            break file;
+        }
+        assert!(Instant::now() < until, "the follower writes no checkpoint");
+        std::thread::yield_now();
+    };
+    faults.only_in(checkpoint.to_str().unwrap());
+    faults.syncs_fail(true);
+    let is_alone = |metadata: &MetadataResponse| metadata.topics[0].partitions[0].isr_nodes == [1];
+    cluster.client(1).metadata_when(is_alone).unwrap();
 }

@@ -67,10 +67,14 @@ impl Cluster {
     }
 
     pub fn start_broker(&mut self, node: i32) {
+        self.start_broker_with(node, |start| start);
+    }
+
+    pub fn start_broker_with(&mut self, node: i32, change: impl FnOnce(Start) -> Start) {
         let dirs = DIRS.map(|dir| self.home(node).join(dir).display().to_string());
         let start = Start::on(self.folder.path()).set("log.dirs", &dirs.join(","));
         let start = roles::broker(start, node, self.controller.port).set("broker.rack", &format!("rack-{node}"));
-        self.brokers[node as usize - 1] = Some(with(start, &self.overrides).start());
+        self.brokers[node as usize - 1] = Some(change(with(start, &self.overrides)).start());
     }
 
     pub fn take(&mut self, node: i32) -> Broker {

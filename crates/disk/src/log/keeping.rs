@@ -111,6 +111,15 @@ impl LogDirs {
             .collect()
     }
 
+    /// Takes log dirs offline whose disk has died while nothing was written to it. Otherwise their replicas would stay in sync, and
+    /// could be elected or be the only ones that a reassignment keeps. Call this after `checkpoint_high_watermarks`.
+    pub fn probe(&self) -> Vec<FailedDir> {
+        let online = self.dirs.iter().filter(|dir| dir.is_online());
+        let failed = online.filter_map(|dir| Some((dir, dir.probe().err()?)));
+        let failed = failed.filter(|(_, error)| limits::is_of_disk(error));
+        failed.map(|(dir, error)| self.failed(dir, error.to_string())).collect()
+    }
+
     /// Called every 60 s and at shutdown.
     pub fn checkpoint_log_starts(&self) -> Vec<FailedDir> {
         self.checkpoint(&KEPT[2])

@@ -298,6 +298,10 @@ impl Partition {
         self.held().directory
     }
 
+    pub(crate) fn has_other_replicas(&self) -> bool {
+        self.held().directory.is_some()
+    }
+
     /// Whether the controller has another log dir on record for this replica.
     pub(crate) fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
         let nowhere = [directory::UNASSIGNED, directory::MIGRATING, directory::LOST, directory];
