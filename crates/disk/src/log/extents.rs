@@ -56,7 +56,7 @@ type Key = (Uuid, PartitionId);
 pub struct Extents {
     /// `None` if the file system does not show when it was mounted, because the file could not be trusted after a
     /// crash.
-    file: Option<File>,
+    file: Option<Arc<File>>,
     /// Whether an earlier process left a complete file, and the page cache still holds everything that was written.
     is_intact: bool,
     state: Arc<Mutex<UnusedRows>>,
@@ -78,6 +78,9 @@ struct UnusedRows {
 struct Row {
     part: Arc<SharedCells>,
     first: usize,
+    file: Arc<File>,
+    /// Position of `part` in the file.
+    from: u64,
 }
 
 impl Extents {
@@ -91,7 +94,7 @@ impl Extents {
             return Ok(Extents::none());
         }
         let mut open = File::options();
-        let file = open.read(true).write(true).create(true).truncate(false).open(&path)?;
+        let file = Arc::new(open.read(true).write(true).create(true).truncate(false).open(&path)?);
         let parts = file.metadata()?.len() / BYTES_AT_ONCE as u64;
         let mut state = UnusedRows::default();
         for _ in 0..parts {
@@ -180,7 +183,7 @@ impl Extents {
 }
 
 impl UnusedRows {
-    fn grow(&mut self, file: &File) -> io::Result<()> {
+    fn grow(&mut self, file: &Arc<File>) -> io::Result<()> {
         // Zeros are written, instead of only extending the file: if the disk is full, a later store to the mapped
         // memory would kill the process.
         let end = (self.parts * BYTES_AT_ONCE) as u64;
@@ -189,18 +192,18 @@ impl UnusedRows {
     }
 
     /// Maps the next part of the file, and sorts its rows into used and free ones.
-    fn show_next(&mut self, file: &File) -> io::Result<()> {
+    fn show_next(&mut self, file: &Arc<File>) -> io::Result<()> {
         let from = (self.parts * BYTES_AT_ONCE) as u64;
         let part = Arc::new(SharedCells::map(file, from, ROWS_AT_ONCE * ROW)?);
-        self.first.get_or_insert_with(|| Row {
+        let row_at = |first| Row {
             part: part.clone(),
-            first: 0,
-        });
+            first,
+            file: file.clone(),
+            from,
+        };
+        self.first.get_or_insert_with(|| row_at(0));
         for first in (0..ROWS_AT_ONCE).rev().map(|row| row * ROW) {
-            let row = Row {
-                part: part.clone(),
-                first,
-            };
+            let row = row_at(first);
             match row.key() {
                 Some(key) => drop(self.found.insert(key, row)),
                 None => self.free.push(row),
@@ -233,14 +236,22 @@ impl Row {
         self.cell(PARTITION).store(i64::from(partition) + 1, Ordering::Relaxed);
     }
 
+    /// Changes a cell when no write has just shown that the disk works. If it has died, a store to the mapped memory kills the
+    /// process with SIGBUS, whereas a system call only fails.
+    fn write(&self, number: usize, value: i64) {
+        let position = self.from + ((self.first + number) * size_of::<i64>()) as u64;
+        // After a failure, the row may claim more than the log has. The next start then checks the log.
+        let _ = self.file.write_all_at(&value.to_ne_bytes(), position);
+    }
+
     /// Frees the row in the file.
     fn disown(&self) {
-        self.cell(PARTITION).store(0, Ordering::Relaxed);
+        self.write(PARTITION, 0);
     }
 
     /// Marks the extent as unknown. The row still belongs to its log.
     fn forget(&self) {
-        self.cell(END).store(UNKNOWN, Ordering::Relaxed);
+        self.write(END, UNKNOWN);
     }
 
     fn extent(&self) -> Option<Extent> {
