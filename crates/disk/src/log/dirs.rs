@@ -194,11 +194,10 @@ impl LogDirs {
             if let Some(broken) = table.broken.get(&(topic.to_string(), partition)) {
                 return Err(refuse(broken.reason.clone()));
             }
+            // This fails if the records may be in an offline dir. A requested move must not replace them with an empty log.
+            let chosen = self.choose(&table, choice)?;
             let wished = table.take_wish(topic, partition);
-            let dir = match wished.filter(|dir| dir.is_online()) {
-                Some(dir) => dir,
-                None => self.choose(&table, choice)?,
-            };
+            let dir = wished.filter(|dir| dir.is_online()).unwrap_or(chosen);
             // The log counts while it is created, so that another one that is created meanwhile goes to another dir.
             dir.logs.fetch_add(1, Ordering::Relaxed);
             dir

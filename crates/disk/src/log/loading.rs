@@ -60,6 +60,8 @@ pub struct LoadReport {
     pub doubtful: Vec<(Uuid, PartitionId)>,
     /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
     complete: HashMap<PathBuf, Range<Offset>>,
+    /// The folders that have fewer bytes than when the last process ended.
+    shrunk: HashSet<PathBuf>,
     /// Bytes whose checksums were verified, in all logs together.
     pub recovered_bytes: u64,
     /// Bytes of incomplete writes that were cut off, in all logs together.
@@ -413,6 +415,7 @@ impl LogDirs {
                 }
                 let complete = opened.deleted_below..opened.lost_from.unwrap_or(log.end_offset());
                 report.complete.insert(path.clone(), complete);
+                report.shrunk.extend(opened.has_shrunk.then(|| path.clone()));
                 let name = path.display();
                 report
                     .warnings
@@ -483,6 +486,8 @@ impl LogDirs {
                 has_beginning,
                 log.epoch_at(end - 1).or(log.epoch_at(end)),
                 end,
+                // An interrupted `mv` leaves a complete copy and a part of the original. In an only replica, nothing else shows that.
+                !report.shrunk.contains(&*log.path()),
             )
         };
         // The old folder of a move is opened last, and must not win a tie.

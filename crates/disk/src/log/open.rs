@@ -73,6 +73,8 @@ pub struct OpenReport {
     pub deleted_below: Offset,
     /// The first offset from which records are missing or damaged.
     pub lost_from: Option<Offset>,
+    /// Whether the log has fewer bytes than when the last process ended.
+    pub has_shrunk: bool,
     /// One sentence for each problem found.
     pub warnings: Vec<String>,
 }
@@ -147,6 +149,7 @@ impl Log {
         opening.identity(inventory.segments.is_empty())?;
         opening.look_for_added_bytes(&inventory)?;
         let has_shrunk = opening.has_shrunk(inventory.bytes());
+        opening.report.has_shrunk = has_shrunk;
         let has_power_failure = inventory.has_power_failure;
         let beginning = opening.begin(inventory)?;
         let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();

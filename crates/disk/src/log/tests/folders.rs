@@ -639,6 +639,22 @@ fn a_log_is_created_in_the_log_dir_that_was_requested_beforehand() {
 }
 
 #[test]
+fn a_requested_move_does_not_create_an_empty_log_in_place_of_one_that_is_offline() {
+    let broker = Broker::start();
+    let offline = broker.dirs.dirs()[0].clone();
+    broker.dirs.fail(&offline);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap_err();
+    let on_record = Choice::Dir(offline.id().unwrap());
+    let created = broker
+        .dirs
+        .get_or_create(("t", 0), TOPIC_ID, on_record, settings(), NOW);
+    assert_eq!(
+        created.err().map(|refusal| refusal.code),
+        Some(ErrorCode::KafkaStorageError)
+    );
+}
+
+#[test]
 fn deleting_a_log_during_a_flush_does_not_take_its_log_dir_offline() {
     for deleted in [true, false] {
         let broker = Broker::start();
@@ -1513,17 +1529,33 @@ fn two_threads_can_change_the_list_of_lost_replicas() {
     );
 }
 
-#[test]
-fn a_folder_that_was_copied_after_a_clean_stop_does_not_replace_its_original() {
+/// Stops a broker cleanly, and copies the folder `two/t-1` to `one/t-1`.
+fn copy_folder_by_hand() -> Broker {
     let broker = Broker::start();
     (0..2).for_each(|partition| broker.create(partition));
-    broker.fill(1, 3);
+    broker.fill(1, 20);
     broker.dirs.close_clean(1, 1, NOW);
     let copy = broker.path("one/t-1");
     std::fs::create_dir(&copy).unwrap();
     for file in std::fs::read_dir(broker.path("two/t-1")).unwrap().flatten() {
         std::fs::copy(file.path(), copy.join(file.file_name())).unwrap();
     }
-    let (broker, _) = broker.restart(false);
-    assert!(broker.path("two/t-1").exists() && !copy.exists());
+    broker
+}
+
+#[test]
+fn a_folder_that_was_copied_after_a_clean_stop_does_not_replace_its_original() {
+    let (broker, _) = copy_folder_by_hand().restart(false);
+    assert!(broker.path("two/t-1").exists() && !broker.path("one/t-1").exists());
+}
+
+#[test]
+fn a_folder_that_was_copied_after_a_clean_stop_replaces_an_original_that_was_partly_deleted() {
+    for deleted in 0..2 {
+        let broker = copy_folder_by_hand();
+        let segment = broker.dirs.get("t", 1).unwrap().segments()[deleted].log_path();
+        std::fs::remove_file(segment).unwrap();
+        let (broker, _) = broker.restart(false);
+        assert!(broker.path("one/t-1").exists() && !broker.path("two/t-1").exists());
+    }
 }
