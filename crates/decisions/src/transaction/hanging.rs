@@ -616,6 +616,19 @@ mod tests {
     }
 
     #[test]
+    fn endings_are_kept_only_while_they_are_needed() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.reload();
+        assert_eq!(driver.machine.endings.len(), 1);
+        driver.run(Command::ForgetEndings);
+        assert!(driver.machine.endings.is_empty());
+    }
+
+    #[test]
     fn a_marker_that_is_sent_again_does_not_end_the_next_transaction() {
         let mut driver = Driver::new();
         let producer = driver.begin("x", None).unwrap();

@@ -50,6 +50,8 @@ pub enum Command {
     List(Arc<Filter>, CompactString),
     /// Asks for the outcome of a transaction that is still open in a partition.
     Fate(Unended),
+    /// Frees the memory that `Fate` needs, because it will not be asked for any more.
+    ForgetEndings,
     /// Fences a producer whose transaction was aborted in a partition without its coordinator.
     Fence(Producer),
     /// Asks for markers to send, and is answered as soon as there are any. The first request of a round returns all

@@ -46,8 +46,8 @@ pub struct Transactions {
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
     /// The epochs that fenced producers get once their prepared transaction is complete (`hanging.rs`).
     pub(in crate::transaction) fenced_later: HashMap<ProducerId, ProducerEpoch>,
-    /// `false` while the log is being loaded. Only then does `apply` collect `endings`.
-    is_loaded: bool,
+    /// Whether `apply` no longer collects `endings`, because the log is loaded or no `Fate` will be asked for.
+    skips_endings: bool,
 }
 
 /// Maximum number of transactions in one answer to a messenger.
@@ -56,6 +56,14 @@ const MOST_AT_ONCE: usize = 500;
 impl Transactions {
     pub fn new() -> Transactions {
         Transactions::default()
+    }
+
+    /// A coordinator that will not be asked for a `Fate`. It saves the memory for that, which can be many times the size of its log.
+    pub fn without_endings() -> Transactions {
+        Transactions {
+            skips_endings: true,
+            ..Transactions::default()
+        }
     }
 
     /// Gives the messenger the markers that are due, or lets it wait for the next one. In a new round, the markers that
@@ -118,6 +126,10 @@ impl Machine for Transactions {
             Command::Describe(id) => Some(Reply::Described(self.describe(id))),
             Command::List(filter, from) => Some(Reply::Listed(self.list(turn, &filter, &from))),
             Command::Fate(unended) => Some(Reply::Fate(self.fate(&unended))),
+            Command::ForgetEndings => {
+                self.endings = HashMap::new();
+                Some(Reply::Done)
+            }
             Command::Fence(producer) => Some(self.fence(turn, producer).map_or_else(Reply::Refused, |()| Reply::Done)),
             // Markers of the previous round may still be in flight. If they were sent again in the same round, the
             // second copy could end the producer's next transaction.
@@ -144,6 +156,7 @@ impl Machine for Transactions {
             Command::Begin(_) | Command::End(_) | Command::MarkersWritten(_) => true,
             Command::AddPartitions(request, _) => !request.verify_only,
             Command::Describe(_) | Command::List(..) | Command::Fate(..) | Command::Due { .. } => false,
+            Command::ForgetEndings => false,
             // It is sent to all coordinators, and only one of them writes.
             Command::Fence(_) => false,
         }
@@ -167,7 +180,7 @@ impl Machine for Transactions {
             self.known.remove(id);
             return;
         };
-        if self.is_loaded {
+        if self.skips_endings {
             // A transaction that times out during the start must not hide how earlier ones have ended.
             if matches!(transaction.state, TransactionStatus::Empty | TransactionStatus::Ongoing) {
                 self.endings.remove(&transaction.producer.id);
@@ -194,7 +207,7 @@ impl Machine for Transactions {
     }
 
     fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {
-        self.is_loaded = true;
+        self.skips_endings = true;
         if world.has_lost_records {
             self.outdated = self.known.values().map(|known| known.producer.id).collect();
         }

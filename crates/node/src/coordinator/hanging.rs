@@ -106,8 +106,14 @@ impl OpenTransactions {
             self.hanging.transactions.hold_back(false);
             std::future::pending::<()>().await;
         };
+        let checking = async {
+            self.hanging.end_all(self.open, &held, &is_overdue).await;
+            while !self.hanging.transactions.forget_endings().await {
+                sleep(LONGEST_PAUSE).await;
+            }
+        };
         tokio::select! {
-            () = self.hanging.end_all(self.open, &held, &is_overdue) => {}
+            () = checking => {}
             () = patience => {}
             _ = stop.wait_for(|stopping| *stopping) => {}
         }
@@ -128,6 +134,9 @@ impl Hanging {
         self.partitions_of(&open)
             .for_each(|partition| partition.hold_transactions(true));
         self.transactions.hold_back(!open.is_empty());
+        if open.is_empty() {
+            self.transactions.skip_endings();
+        }
         OpenTransactions { hanging: self, open }
     }
 

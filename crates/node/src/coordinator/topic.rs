@@ -66,7 +66,12 @@ pub struct Topic<M: Machine> {
 
 impl<M: Machine<Record: Written>> Topic<M> {
     /// Runs a state machine from `machine` for each partition of the topic `name` that this broker comes to lead.
-    pub fn new(name: &'static str, machine: fn() -> M, host: &Host, tuning: Tuning) -> Topic<M>
+    pub fn new(
+        name: &'static str,
+        machine: impl Fn() -> M + Send + Sync + 'static,
+        host: &Host,
+        tuning: Tuning,
+    ) -> Topic<M>
     where
         M: Machine<World = CoordinatorInputs>,
     {

@@ -32,6 +32,8 @@ pub struct TransactionCoordinators {
     published: Arc<Published>,
     /// While set, requests of producers are refused. See `Hanging::find`.
     holds_back: AtomicBool,
+    /// Whether the check for hanging transactions may still call `fate`.
+    needs_endings: Arc<AtomicBool>,
 }
 
 impl TransactionCoordinators {
@@ -44,8 +46,18 @@ impl TransactionCoordinators {
             patience: milliseconds(patience),
             errands: ERRANDS,
         };
+        let needs_endings = Arc::new(AtomicBool::new(true));
+        let are_needed = needs_endings.clone();
+        let machine = move || {
+            if are_needed.load(Ordering::Acquire) {
+                Transactions::new()
+            } else {
+                Transactions::without_endings()
+            }
+        };
         TransactionCoordinators {
-            topic: Topic::new(TOPIC, Transactions::new, host, tuning),
+            topic: Topic::new(TOPIC, machine, host, tuning),
+            needs_endings,
             published: host.published.clone(),
             holds_back: AtomicBool::new(false),
         }
@@ -59,6 +71,20 @@ impl TransactionCoordinators {
     /// for hanging transactions needs it.
     pub(super) fn hold_back(&self, holds_back: bool) {
         self.holds_back.store(holds_back, Ordering::Release);
+    }
+
+    /// Call this once `fate` is not needed any more. Coordinators that are loaded from now on save the memory for it.
+    pub(super) fn skip_endings(&self) {
+        self.needs_endings.store(false, Ordering::Release);
+    }
+
+    /// Like `skip_endings`, but also frees that memory in the present coordinators. Returns `false` if one is still loading.
+    pub(super) async fn forget_endings(&self) -> bool {
+        self.skip_endings();
+        let answers = self.topic.coordinators.run_all(|| Command::ForgetEndings).await;
+        !answers
+            .iter()
+            .any(|answer| matches!(answer, Err(ErrorCode::CoordinatorLoadInProgress)))
     }
 
     pub fn topic(&self) -> &'static str {
