@@ -1,8 +1,9 @@
 //! Small requests with very large responses, from many clients at the same time.
 
-use crate::support::client::Client;
+use crate::support::client::{Client, fetch_request};
 use crate::support::{Start, TestFolder};
 use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_schema::fetch_response::FetchResponse;
 use std::time::{Duration, Instant};
 
 const GROUP: i8 = 32;
@@ -39,4 +40,17 @@ fn describing_configs_of_nonexistent_groups_does_not_fill_the_memory() {
         assert!(Instant::now() < until, "{:?} of {before:?}", broker.memory());
         std::thread::sleep(Duration::from_millis(100));
     }
+}
+
+#[test]
+fn a_fetch_of_millions_of_partitions_is_refused_before_it_fills_the_memory() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut request = fetch_request("t", 0, 0);
+    request.topics[0].partitions.resize(3_000_000, Default::default());
+    let answer = Client::connect(broker.address())
+        .unwrap()
+        .call::<_, FetchResponse>(4, &request);
+    assert!(answer.is_err());
+    Client::connect(broker.address()).unwrap().metadata().unwrap();
 }

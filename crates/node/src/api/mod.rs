@@ -414,8 +414,9 @@ pub(crate) fn holds_much_memory(frame: &[u8]) -> bool {
 /// thousand partitions.
 const QUICKLY_DECODED: usize = 256 << 10;
 
-/// The same for any Produce request, which is enough for a million partitions. These requests reserve no memory for their response.
-const LARGEST_PRODUCE: usize = 128 << 20;
+/// The same for any Produce or Fetch request, which is enough for a million partitions. These requests reserve no memory for their
+/// response.
+const LARGEST_UNRESERVED: usize = 128 << 20;
 
 /// Ordinary clients hardly send larger requests, apart from records. Each can occupy a thread for seconds.
 const HUGE_FRAME: usize = 512 << 10;
@@ -484,8 +485,8 @@ pub(crate) fn name_of(key: i16) -> &'static str {
 
 /// Decodes a request that may be large, and returns the future that handles it.
 fn begin<'a>(services: &'a Services, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering<'a>, Outcome> {
-    let budget = if is_produce(&frame) {
-        LARGEST_PRODUCE
+    let budget = if is_produce(&frame) || frame.starts_with(&FetchRequest::KEY.to_be_bytes()) {
+        LARGEST_UNRESERVED
     } else {
         usize::MAX
     };
