@@ -470,6 +470,28 @@ fn a_dead_letter_that_could_not_be_written_before_a_kill_is_written_after_it() {
 
 #[test]
 fn partitions_take_turns_although_every_second_request_is_an_acknowledgement() {
+    expect_partitions_to_take_turns(|client, fetch| {
+        let acknowledge = ShareAcknowledgeRequest {
+            group_id: fetch.group_id,
+            member_id: fetch.member_id,
+            share_session_epoch: fetch.share_session_epoch + 1,
+            ..Default::default()
+        };
+        let _: ShareAcknowledgeResponse = client.call(2, &acknowledge).unwrap();
+    });
+}
+
+#[test]
+fn partitions_take_turns_although_every_second_fetch_asks_for_no_records() {
+    expect_partitions_to_take_turns(|client, mut fetch| {
+        fetch.share_session_epoch += 1;
+        (fetch.max_records, fetch.max_wait_ms) = (0, 0);
+        let _: ShareFetchResponse = client.call(2, &fetch).unwrap();
+    });
+}
+
+/// Fetches single records from two partitions. `in_between` gets each fetch, and sends the session's next request.
+fn expect_partitions_to_take_turns(in_between: impl Fn(&mut Client, ShareFetchRequest)) {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path())
         .set("share.coordinator.state.topic.num.partitions", "1")
@@ -511,13 +533,7 @@ fn partitions_take_turns_although_every_second_request_is_an_acknowledgement() {
         for partition in &answer.responses[0].partitions {
             served[partition.partition_index as usize] += partition.acquired_records.len();
         }
-        let acknowledge = ShareAcknowledgeRequest {
-            group_id: fetch.group_id,
-            member_id: fetch.member_id,
-            share_session_epoch: 2 * round + 1,
-            ..Default::default()
-        };
-        let _: ShareAcknowledgeResponse = client.call(2, &acknowledge).unwrap();
+        in_between(&mut client, fetch);
     }
     assert!(served.iter().all(|count| *count > 50), "{served:?}");
 }

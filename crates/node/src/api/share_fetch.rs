@@ -72,7 +72,7 @@ async fn answer(
     let mut consumer = ShareConsumer::new(cx, &image, sharing, key);
     let storing = consumer.acknowledge(sharing, acknowledgements);
     let mut sources = Vec::new();
-    if request.max_records > 0 && request.max_bytes > 0 {
+    if update.acquires {
         sources.extend(partitions.into_iter().map(|(at, is_new)| {
             let lease = consumer.share_key(at).and_then(|key| sharing.open(&image, key));
             if let Ok(lease) = &lease
@@ -105,6 +105,7 @@ fn session_update(request: &ShareFetchRequest, added: Vec<TopicPartition>) -> Se
     let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
     SessionUpdate {
         epoch: request.share_session_epoch,
+        acquires: request.max_records > 0 && request.max_bytes > 0,
         added,
         forgotten: forgotten.collect(),
     }

@@ -11,6 +11,7 @@ use ottla_base::types::Offset;
 use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
 use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_schema::file_range::FileRange;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -238,20 +239,24 @@ fn spans(
     headers: &[(u64, BatchHeader)],
     hides_aborted: bool,
 ) -> Result<Vec<BatchSpan>, ReadError> {
-    let aborted = if hides_aborted {
-        log.aborted_in(slice, slice.first_offset)?
-    } else {
-        Vec::new()
+    let mut ends = BTreeMap::new();
+    if hides_aborted {
+        // The slice may be far longer than these batches, and have many more aborted transactions.
+        let mut slice = slice.clone();
+        slice.range = slice
+            .range
+            .map(|range| covering(&range, headers, Offset::MIN..Offset::MAX));
+        let aborted = log.aborted_in(&slice, slice.first_offset)?.into_iter();
+        ends.extend(aborted.map(|aborted| ((aborted.producer_id, aborted.first_offset), aborted.last_offset)));
+    }
+    let is_aborted = |header: &BatchHeader| {
+        let (producer, offset) = (header.producer_id, header.base_offset);
+        let latest = ends.range((producer, Offset::MIN)..=(producer, offset)).next_back();
+        latest.is_some_and(|(_, end)| offset < *end)
     };
-    let spans = headers.iter().map(|(_, header)| {
-        let mut own = aborted
-            .iter()
-            .filter(|aborted| aborted.producer_id == header.producer_id);
-        BatchSpan {
-            offsets: header.base_offset..header.next_offset(),
-            is_hidden: header.is_transactional()
-                && own.any(|own| (own.first_offset..own.last_offset).contains(&header.base_offset)),
-        }
+    let spans = headers.iter().map(|(_, header)| BatchSpan {
+        offsets: header.base_offset..header.next_offset(),
+        is_hidden: header.is_transactional() && is_aborted(header),
     });
     Ok(spans.collect())
 }

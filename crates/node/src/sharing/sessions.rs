@@ -27,6 +27,8 @@ pub struct MemberKey {
 /// The changes that a ShareFetch makes to its session.
 pub struct SessionUpdate {
     pub epoch: i32,
+    /// Whether the request asks for records, and does not only acknowledge.
+    pub acquires: bool,
     pub added: Vec<TopicPartition>,
     pub forgotten: Vec<TopicPartition>,
 }
@@ -142,7 +144,7 @@ impl Sharing {
         });
         let turn = fetches.checked_rem(all.len()).unwrap_or(0);
         all.rotate_left(turn);
-        *fetches = fetches.wrapping_add(1);
+        *fetches = fetches.wrapping_add(update.acquires.into());
         Ok(all)
     }
 
