@@ -2,6 +2,7 @@
 
 use crate::support::certificates::Authority;
 use crate::support::{Start, TestFolder, tool, users};
+use ottla_base::types::ErrorCode;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::{Child, Stdio};
@@ -158,14 +159,44 @@ fn a_producer_without_retries_loses_nothing_when_its_login_expires() {
         .set("connections.max.reauth.ms", "3000")
         .start();
     // On a busy machine, this login may expire, too.
-    let create = |_| users::come(broker.address(), "admin").create_topic("t", 1, &[]).is_ok();
-    assert!((0..10).any(create));
+    let create = |_| users::come(broker.address(), "admin").create_topic("t", 1, &[]).ok();
+    let (attempt, code) = (0..10).find_map(|attempt| Some(attempt).zip(create(attempt))).unwrap();
+    let exists = attempt > 0 && code == ErrorCode::TopicAlreadyExists.code();
+    assert!(code == 0 || exists, "error {code}");
+    let file = login_file(&folder, "admin", "admin-secret");
+    let line = "verifiable-producer --topic t --max-messages 5 --throughput 1 --command-config";
+    let output = tool::ask(broker.port, &format!("{line} {file}"));
+    assert_eq!(output.matches("producer_send_success").count(), 5, "{output}");
+}
+
+#[test]
+fn tools_end_if_the_password_is_wrong_or_the_topic_is_forbidden() {
+    let folder = TestFolder::make();
+    let broker = users::broker(&folder.join("data")).start();
+    for (tool, password, expected) in [
+        ("console-producer", "wrong", "Authentication failed"),
+        (
+            "console-consumer --partition 0",
+            "bob-secret",
+            "Not authorized to access topics: [t]",
+        ),
+    ] {
+        let (server, file) = (at(broker.port), login_file(&folder, "bob", password));
+        let line = format!("{tool} --topic t --bootstrap-server {server} --command-config {file}");
+        let ran = tool::finish(tool::command(&line), "record\n");
+        assert!(
+            ran.errors.contains(expected) && !ran.errors.contains("after 60000 ms"),
+            "{ran:?}"
+        );
+    }
+}
+
+/// Writes the properties for a PLAIN login, and returns the path of the file.
+fn login_file(folder: &TestFolder, user: &str, password: &str) -> String {
     let file = folder.join("client.properties");
-    let login =
-        "org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password=admin-secret;";
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
+    let login = format!("{module} required username={user} password={password};");
     let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}");
     std::fs::write(&file, properties).unwrap();
-    let line = "verifiable-producer --topic t --max-messages 5 --throughput 1 --command-config";
-    let output = tool::ask(broker.port, &format!("{line} {}", file.display()));
-    assert_eq!(output.matches("producer_send_success").count(), 5, "{output}");
+    file.display().to_string()
 }

@@ -1,6 +1,7 @@
 //! Stories about the producer and the consumer of the command-line tools.
 
 use crate::client::Client;
+use crate::configs::{TOPIC, set_config};
 use crate::stories::{ALONE, Stage, Story, story};
 use crate::tools;
 use crate::topics::NUMBERS;
@@ -8,10 +9,29 @@ use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, Entity
 use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
 use std::io;
 
-pub const ALL: &[Story] = &[story("throttled-tool", ALONE, |stage| Box::pin(throttled_tool(stage)))];
+pub const ALL: &[Story] = &[
+    story("throttled-tool", ALONE, |stage| Box::pin(throttled_tool(stage))),
+    story("throttled-tool-fills-its-socket", ALONE, |stage| {
+        Box::pin(throttled_tool_fills_its_socket(stage))
+    }),
+];
 
 /// A quota mutes the connection for longer than the producer's request timeout.
 async fn throttled_tool(stage: &Stage) {
+    limit_tools(1_000.0).await;
+    write_without_retries(stage, 2_000, &[("batch.size", "2000")]).await;
+}
+
+/// The same with requests that are too large for the socket's buffer, so that the producer is writing when it is throttled.
+async fn throttled_tool_fills_its_socket(stage: &Stage) {
+    for config in ["internal.segment.bytes", "max.message.bytes"] {
+        set_config(TOPIC, NUMBERS.name, config, "1000000").await;
+    }
+    limit_tools(40_000.0).await;
+    write_without_retries(stage, 100_000, &[("batch.size", "900000"), ("acks", "1")]).await;
+}
+
+async fn limit_tools(bytes_per_second: f64) {
     let quota = EntryData {
         entity: vec![EntityData {
             entity_type: "client-id".into(),
@@ -19,7 +39,7 @@ async fn throttled_tool(stage: &Stage) {
         }],
         ops: vec![OpData {
             key: "producer_byte_rate".into(),
-            value: 1_000.0,
+            value: bytes_per_second,
             remove: false,
         }],
     };
@@ -29,9 +49,12 @@ async fn throttled_tool(stage: &Stage) {
     };
     let answer: io::Result<AlterClientQuotasResponse> = Client::new("admin", "").ask(1, &request, 1).await;
     assert!(answer.is_ok_and(|answer| answer.entries[0].error_code == 0));
-    let given = [("retries", "0"), ("request.timeout.ms", "1500"), ("batch.size", "2000")];
+}
+
+async fn write_without_retries(stage: &Stage, records: u64, properties: &[(&str, &str)]) {
+    let given = [&[("retries", "0"), ("request.timeout.ms", "1500")], properties].concat();
     let producer = tools::producer(stage.history.clone(), &given);
-    for number in 0..2_000 {
+    for number in 0..records {
         tools::send(&producer, number).await;
     }
     producer.flush().await;

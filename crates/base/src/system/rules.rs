@@ -69,6 +69,8 @@ pub enum Rule {
     FindLastMarker,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
+    /// The tools' producer looks for a response that throttles it before it gives up a blocked write.
+    ReadWhileWriting,
     /// Elections and commits of the metadata quorum need more than half of the voters.
     NeedMajority,
     /// A voter grants one vote in each epoch.

@@ -77,6 +77,15 @@ impl fmt::Display for OtherProtocol {
 
 impl std::error::Error for OtherProtocol {}
 
+/// An encoded request that is not completely written yet.
+pub struct UnsentRequest {
+    prefix: Prefix,
+    length: [u8; 4],
+    bytes: Bytes,
+    /// How many bytes of `length` and `bytes` were written.
+    written: usize,
+}
+
 /// A connection on which this process sends requests. After an error it must not be used again, because a response may
 /// still be in flight.
 pub struct Connection {
@@ -176,6 +185,12 @@ impl Connection {
     /// Sends a request without waiting for earlier responses. `receive` returns the responses in the order of the
     /// requests. The result must be passed to `receive`.
     pub async fn send(&mut self, request: &dyn AnyRequest, version: i16, patience: Duration) -> io::Result<Prefix> {
+        let mut request = self.prepare(request, version)?;
+        self.write(&mut request, patience).await
+    }
+
+    /// The first step of `send`: encodes a request.
+    pub fn prepare(&mut self, request: &dyn AnyRequest, version: i16) -> io::Result<UnsentRequest> {
         let prefix = Prefix {
             key: request.key(),
             version,
@@ -185,10 +200,23 @@ impl Connection {
         self.next_correlation = self.next_correlation.wrapping_add(1) & i32::MAX;
         let request = header::request(prefix, Some(&self.client_id), request).map_err(invalid)?;
         let length = u32::try_from(request.len()).map_err(invalid)?;
-        let length = length.to_be_bytes();
-        let (mut first, mut second) = (&length[..], &request[..]);
-        while within(patience, self.stream.send_some(&mut first, &mut second)).await? {}
-        Ok(prefix)
+        Ok(UnsentRequest {
+            prefix,
+            length: length.to_be_bytes(),
+            bytes: request,
+            written: 0,
+        })
+    }
+
+    /// The second step of `send`. After a timeout, the caller may call this again to write the rest.
+    pub async fn write(&mut self, request: &mut UnsentRequest, patience: Duration) -> io::Result<Prefix> {
+        let (length, bytes) = (&request.length[..], &request.bytes[..]);
+        let of_length = request.written.min(length.len());
+        let (mut first, mut second) = (&length[of_length..], &bytes[request.written - of_length..]);
+        while within(patience, self.stream.send_some(&mut first, &mut second)).await? {
+            request.written = length.len() + bytes.len() - first.len() - second.len();
+        }
+        Ok(request.prefix)
     }
 
     /// Returns the answer to the oldest request that has none yet. After a timeout, the caller may call this again.

@@ -399,11 +399,16 @@ impl Consumer {
         (self.learned, self.is_misled) = (Some(Instant::now()), false);
         self.stale = told.topics.iter().any(|topic| topic.error_code != 0);
         for topic in &told.topics {
-            if ErrorCode::from_code(topic.error_code) == ErrorCode::InvalidTopicException {
-                let name = topic.name.as_deref().unwrap_or_default();
-                let message = format!("Invalid topics: [{name}]");
-                return Err(Failure::new(ErrorCode::InvalidTopicException, message));
-            }
+            let (code, name) = (
+                ErrorCode::from_code(topic.error_code),
+                topic.name.as_deref().unwrap_or_default(),
+            );
+            let message = match code {
+                ErrorCode::InvalidTopicException => format!("Invalid topics: [{name}]"),
+                ErrorCode::TopicAuthorizationFailed => format!("Not authorized to access topics: [{name}]"),
+                _ => continue,
+            };
+            return Err(Failure::new(code, message));
         }
         self.find_leaders(&told);
         self.watch_topics(&told);

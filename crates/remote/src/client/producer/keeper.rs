@@ -79,10 +79,17 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
         state.stale = false;
         state.topics.keys().cloned().collect()
     };
-    let Ok(told) = client.metadata("metadata", Some(topics), true).await else {
-        return;
-    };
+    let told = client.metadata("metadata", Some(topics), true).await;
     let mut state = shared.state.lock();
+    let told = match told {
+        Ok(told) => told,
+        // Waiting does not help against a wrong password, so the next `send` reports it.
+        Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
+            let unknown = state.topics.values_mut().filter(|topic| topic.is_unknown());
+            return unknown.for_each(|topic| topic.failure = Some(failure.clone()));
+        }
+        Err(_) => return,
+    };
     for topic in &told.topics {
         state.learn(topic);
     }

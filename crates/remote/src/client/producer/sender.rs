@@ -12,6 +12,7 @@ use ottla_base::clock::milliseconds;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system::Instant;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{NodeId, Offset};
 use ottla_schema::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_schema::produce_response::{PartitionProduceResponse, ProduceResponse};
@@ -20,6 +21,7 @@ use std::collections::VecDeque;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{sleep, sleep_until};
 
@@ -129,15 +131,7 @@ impl Sender {
             }
         };
         tokio::select! {
-            answer = answer => {
-                let answer = answer?;
-                let throttle = milliseconds(answer.throttle_time_ms);
-                self.throttled_until = Instant::now() + throttle;
-                flying.iter_mut().for_each(|request| request.until += throttle);
-                if let Some(first) = flying.pop_front() {
-                    self.hear(first.batches, &answer);
-                }
-            }
+            answer = answer => self.hear_first(flying, &answer?),
             () = self.wake.notified(), if may_send => {}
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
         }
@@ -146,7 +140,7 @@ impl Sender {
 
     /// Sends one Produce request. If that fails, its batches are already settled when the error is returned.
     async fn send(
-        &self,
+        &mut self,
         link: &mut Link,
         flying: &mut VecDeque<Flying>,
         mut batches: Vec<(usize, Batch)>,
@@ -158,10 +152,9 @@ impl Sender {
             None => NEWEST,
         };
         let version = link.version::<ProduceRequest>().unwrap_or(NEWEST).min(newest);
-        let sending = link
-            .connection
-            .send(&request, version, settings.client.request_patience);
-        match sending.await {
+        let sent = self.write(link, flying, &request, version).await;
+        let settings = &self.shared.settings;
+        match sent {
             Ok(sent) if settings.acks != 0 => {
                 let until = Instant::now() + settings.client.request_patience;
                 flying.push_back(Flying { sent, until, batches });
@@ -177,6 +170,41 @@ impl Sender {
                 self.settle(lost.map(|batch| (batch, Said::error(ErrorCode::NetworkException))));
                 Err(error)
             }
+        }
+    }
+
+    /// Writes a request. A broker that throttles this producer does not read it, and says so in the response to an earlier request.
+    /// So the write times out only if no response has arrived either.
+    async fn write(
+        &mut self,
+        link: &mut Link,
+        flying: &mut VecDeque<Flying>,
+        request: &ProduceRequest,
+        version: i16,
+    ) -> io::Result<Prefix> {
+        let mut request = link.connection.prepare(request, version)?;
+        loop {
+            let muted = self.throttled_until.saturating_duration_since(Instant::now());
+            let patience = muted + self.shared.settings.client.request_patience;
+            match (link.connection.write(&mut request, patience).await, flying.front()) {
+                (Err(error), Some(first))
+                    if error.kind() == io::ErrorKind::TimedOut && holds(Rule::ReadWhileWriting) =>
+                {
+                    let answer = link.connection.receive(first.sent, Duration::ZERO).await?;
+                    self.hear_first(flying, &answer);
+                }
+                (sent, _) => return sent,
+            }
+        }
+    }
+
+    /// Handles the response to the oldest request. The others get more time if the broker throttles.
+    fn hear_first(&mut self, flying: &mut VecDeque<Flying>, answer: &ProduceResponse) {
+        let throttle = milliseconds(answer.throttle_time_ms);
+        self.throttled_until = Instant::now() + throttle;
+        flying.iter_mut().for_each(|request| request.until += throttle);
+        if let Some(first) = flying.pop_front() {
+            self.hear(first.batches, answer);
         }
     }
 
