@@ -187,6 +187,11 @@ impl Followed {
         unknown.into_iter().map(|(key, one)| (*key, one.leader_epoch)).collect()
     }
 
+    /// Whether `unknown` would return any log.
+    pub fn has_unknown(&self, now: Uptime) -> bool {
+        self.until(now) == Some(now)
+    }
+
     /// When the next request is due, even if no other event comes before.
     pub fn until(&self, now: Uptime) -> Option<Uptime> {
         let waiting = self.waiting.iter().filter_map(|key| self.partitions.get(key));

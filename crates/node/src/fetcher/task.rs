@@ -431,7 +431,7 @@ impl Fetcher {
 async fn newcomers(post: &Post, clock: &SharedClock, asked: usize) {
     let at_least = BEFORE_NEWCOMERS + asked as u32 * PER_PARTITION;
     tokio::time::sleep(at_least).await;
-    while post.followed.lock().unknown(clock.uptime()).is_empty() {
+    while !post.followed.lock().has_unknown(clock.uptime()) {
         post.changed.notified().await;
     }
 }

@@ -286,7 +286,8 @@ impl Connection {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
-            if departure.is_abandoned(&frame, self.stream.socket(), clock) {
+            let harm = Harm::of(&frame);
+            if departure.is_abandoned(harm, self.stream.socket(), clock) {
                 return Ok(self.send(&mut unsent).await?);
             }
             self.place.used();
@@ -311,7 +312,7 @@ impl Connection {
                     return Ok(());
                 }
             }
-            let answering = self.answer(&peer, frame, &mut unsent, &mut timing);
+            let answering = self.answer(&peer, frame, harm, &mut unsent, &mut timing);
             match self.meanwhile(&mut later, answering).await?? {
                 Outcome::Answer(parts) if later.is_empty() => unsent.add(parts, timing),
                 Outcome::Answer(parts) => later.add_ready(parts, timing),
@@ -446,13 +447,13 @@ impl Connection {
         &self,
         peer: &Arc<Peer>,
         frame: Bytes,
+        harm: Option<Harm>,
         unsent: &mut Responses,
         timing: &mut Option<Timing>,
     ) -> Result<Outcome, Failure> {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
-        let harm = Harm::of(&frame);
         let needs_client = harm == Some(Harm::UsesUpDelivery);
         let ends_unattended = harm == Some(Harm::DeletesRecords) || api::holds_much_memory(&frame);
         let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));

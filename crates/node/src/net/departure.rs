@@ -39,9 +39,9 @@ impl Departure {
         }
     }
 
-    /// Whether this request must be dropped, because its client may have gone on through a new connection.
-    pub fn is_abandoned(&self, frame: &[u8], socket: &TcpStream, clock: &dyn Clock) -> bool {
-        let may_be_late = match Harm::of(frame) {
+    /// Whether a request must be dropped, because its client may have gone on through a new connection.
+    pub fn is_abandoned(&self, harm: Option<Harm>, socket: &TcpStream, clock: &dyn Clock) -> bool {
+        let may_be_late = match harm {
             Some(Harm::HitsNextTransaction) => true,
             Some(Harm::UndoesCommit | Harm::DeletesRecords) => self.is_held_up(clock),
             Some(Harm::UsesUpDelivery) | None => false,

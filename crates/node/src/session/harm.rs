@@ -13,7 +13,7 @@ use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::share_fetch_request::ShareFetchRequest;
 use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
 
-/// What a request could do if it ran after its client has left, and has perhaps gone on through a new connection.
+/// The harm that a request can do after its client has closed the connection. The client may have sent newer requests on another one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Harm {
     /// It could use up a delivery of the next records. So it ends as soon as its client leaves.
