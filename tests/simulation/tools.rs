@@ -22,7 +22,7 @@ use tokio::time::sleep;
 /// Their client id and their group.
 pub const NAME: &str = "tool";
 
-/// What the tools of a run share.
+/// The producer and the consumers of a run, with the records that they have read.
 pub struct Tools {
     history: Arc<History>,
     is_classic: bool,

@@ -31,7 +31,7 @@ enum Protocol {
     Consumer,
 }
 
-/// What the members share.
+/// The consumer group of a run, with the state that the checker needs about all its members.
 pub struct Group {
     history: Arc<History>,
     /// Each new member picks one of these.

@@ -365,7 +365,7 @@ impl Partition {
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
         // An empty log has no epoch, so the leader could not tell it from one that is new or was lost.
         let are_both_empty = [theirs.log_start, standing.log_start, standing.end] == [theirs.end; 3];
-        if are_both_empty && self.is_original(&log) && holds(Rule::CountEmptyLogs) {
+        if are_both_empty && self.is_established(&log) && holds(Rule::CountEmptyLogs) {
             return Ok(Standing {
                 last_epoch: -1,
                 log_start: as_negative(0),
@@ -407,7 +407,7 @@ impl Partition {
     }
 
     /// Whether this replica is neither new nor in the middle of a repair.
-    fn is_original(&self, log: &Log) -> bool {
+    fn is_established(&self, log: &Log) -> bool {
         let was_lost = self.brokers.placements.lacks(&(self.topic_id, self.index));
         !was_lost && log.doubtful_from().is_none() && log.end_of_spares().is_none() && !self.held().is_being_added
     }

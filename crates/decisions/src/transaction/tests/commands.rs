@@ -262,7 +262,7 @@ fn a_producer_recovers_from_a_timeout_in_its_last_epoch() {
         (0..LAST_EPOCH).for_each(|_| assert!(driver.begin("x", None).is_ok()));
         let last = driver.begin("x", None).unwrap();
         assert_eq!(driver.add("x", last, &[0], 2), ErrorCode::None);
-        driver.sleep(2 * i64::from(TIMEOUT_MS));
+        driver.sleep(i64::from(TIMEOUT_MS) + 5_000);
         driver.settle();
         assert!(driver.end("x", last, COMMIT, 2).is_err());
         let mut recover = || {
