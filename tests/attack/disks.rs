@@ -29,17 +29,22 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
     cluster.take(2).stop();
     cluster.start_broker_with(2, |start| faults.under(start));
     cluster.create_topic("t", &[1, 2]);
-    let checkpoints = DIRS.map(|dir| cluster.home(2).join(dir).join("replication-offset-checkpoint"));
-    let has_topic = |file: &&PathBuf| std::fs::read_to_string(file).is_ok_and(|text| text.contains("t 0 0"));
+    // Once the topic is in a checkpoint, an idle broker has no reason to write that again.
+    let dirs = DIRS.map(|dir| cluster.home(2).join(dir));
+    let has_topic = |dir: &&PathBuf| {
+        let ids = std::fs::read_to_string(dir.join(".ottla_ids"));
+        ids.is_ok_and(|text| text.contains("t 0 "))
+    };
     let until = Instant::now() + PATIENCE;
-    let checkpoint = loop {
-        if let Some(file) = checkpoints.iter().find(has_topic) {
-            break file;
+    let dir = loop {
+        if let Some(dir) = dirs.iter().find(has_topic) {
+            break dir;
         }
         assert!(Instant::now() < until, "the follower writes no checkpoint");
         std::thread::yield_now();
     };
-    faults.only_in(checkpoint.to_str().unwrap());
+    // The metadata log lies in a folder of its own, and may be written at any time.
+    faults.only_in(dir.join(".ottla").to_str().unwrap());
     faults.syncs_fail(true);
     let is_alone = |metadata: &MetadataResponse| metadata.topics[0].partitions[0].isr_nodes == [1];
     cluster.client(1).metadata_when(is_alone).unwrap();

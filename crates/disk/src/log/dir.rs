@@ -10,11 +10,10 @@ use crate::storage::replace::{remove_if_there, replace};
 use crate::storage::spreading::spread_folders;
 use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::locks::Mutex;
-use ottla_base::system::{crash_point, sync_data};
+use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, PartitionId, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -282,19 +281,6 @@ impl Dir {
             checkpoints.insert(name, offsets);
         }
         Ok(())
-    }
-
-    /// Writes one byte of a checkpoint again and flushes it, to learn whether the disk still works. That needs no free space.
-    pub(crate) fn probe(&self) -> io::Result<()> {
-        // The file must not be replaced meanwhile.
-        let _checkpoints = self.checkpoints.lock();
-        crash_point::before_opening()?;
-        let path = self.path.join(checkpoint::HIGH_WATERMARKS);
-        let file = File::options().read(true).write(true).open(path)?;
-        let mut first = [0];
-        file.read_exact_at(&mut first, 0)?;
-        file.write_all_at(&first, 0)?;
-        sync_data(&file)
     }
 
     /// Lowers the recovery point of a log, and the offset up to which it was compacted. Must be called before records

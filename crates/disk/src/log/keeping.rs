@@ -4,6 +4,7 @@
 use crate::log::dir::{Dir, METADATA_TOPIC};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
+use crate::storage::replace::replace;
 use crate::storage::{checkpoint, limits};
 use ottla_base::clock::ClockStep;
 use ottla_base::record::validate::Rejection;
@@ -12,6 +13,9 @@ use ottla_base::types::{Offset, Timestamp, Uuid};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+
+/// The file that `LogDirs::probe` writes. Nothing reads it.
+const PROBE: &str = ".ottla_probe";
 
 /// A log dir that went offline, with the reason and the logs in it.
 pub struct FailedDir {
@@ -111,13 +115,11 @@ impl LogDirs {
             .collect()
     }
 
-    /// Takes log dirs offline whose disk has died while nothing was written to it. Otherwise their replicas would stay in sync, and
-    /// could be elected or be the only ones that a reassignment keeps. Call this after `checkpoint_high_watermarks`.
-    pub fn probe(&self) -> Vec<FailedDir> {
-        let online = self.dirs.iter().filter(|dir| dir.is_online());
-        let failed = online.filter_map(|dir| Some((dir, dir.probe().err()?)));
-        let failed = failed.filter(|(_, error)| limits::is_of_disk(error));
-        failed.map(|(dir, error)| self.failed(dir, error.to_string())).collect()
+    /// Writes and flushes a small file, and takes the log dir offline if its disk is broken or full. This holds no lock, so a disk
+    /// that hangs blocks only the caller.
+    pub fn probe(&self, dir: &Arc<Dir>) -> Option<FailedDir> {
+        let error = replace(&dir.path().join(PROBE), b"\n", true).err()?;
+        (limits::is_of_disk(&error) && dir.is_online()).then(|| self.failed(dir, error.to_string()))
     }
 
     /// Called every 60 s and at shutdown.

@@ -54,6 +54,7 @@ mod voter_mark;
 pub use crate::storage::file_pool::FilePool;
 pub use append::{Appended, How};
 pub use cleaner::{Brake, CleanError, CleanReport, Cleanable, CleanerLimits, Dirty};
+pub use dir::Dir;
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;
 pub use keeping::FailedDir;

@@ -2,7 +2,7 @@
 
 use crate::broker::absolute;
 use crate::chores::lifecycle::Lifecycle;
-use crate::chores::{cleaning, failures, flushing, housekeeping, isr, memory, placing};
+use crate::chores::{cleaning, failures, flushing, housekeeping, isr, memory, placing, probing};
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
 use crate::coordinator::markers::Markers;
 use crate::replication::hosting::Hosting;
@@ -28,37 +28,7 @@ pub fn start(
     let mut chores = Tasks::new();
     // The tasks that work on logs report a failed log dir here, and `failures::run` tells the controller.
     let (failed, failures) = mpsc::channel::<FailedDir>(16);
-    let config = {
-        let services = services.clone();
-        move || services.metadata.config()
-    };
-    let housekeeping = housekeeping::run(
-        hosting.clone(),
-        config.clone(),
-        services.process.clock.clone(),
-        failed.clone(),
-        stop.clone(),
-    );
-    chores.spawn(critical_task::watch("what logs need now and then", housekeeping));
-    let flushing = flushing::run(
-        hosting.clone(),
-        services.process.clock.clone(),
-        failed.clone(),
-        stop.clone(),
-    );
-    chores.spawn(critical_task::watch("the flushing of full segments", flushing));
-    let cleaning = cleaning::run(
-        hosting.clone(),
-        cleaning::CurrentMetadata {
-            quorum: services.controller.quorum.clone(),
-            published: services.metadata.published.clone(),
-        },
-        config,
-        services.process.clock.clone(),
-        failed,
-        stop.clone(),
-    );
-    chores.spawn(critical_task::watch("compaction", cleaning));
+    maintain_logs(&mut chores, hosting, services, failed, &stop);
     let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
     let epoch = lifecycle.shared_epoch();
     let placing = placing::run(hosting.clone(), published, epoch.clone(), channel.clone(), stop.clone());
@@ -96,6 +66,57 @@ pub fn start(
         failures,
     ));
     chores
+}
+
+/// Starts the tasks that work on logs. They send log dirs that fail to `failed`.
+fn maintain_logs(
+    chores: &mut Tasks<()>,
+    hosting: &Arc<Hosting>,
+    services: &Arc<Services>,
+    failed: mpsc::Sender<FailedDir>,
+    stop: &watch::Receiver<bool>,
+) {
+    let config = {
+        let services = services.clone();
+        move || services.metadata.config()
+    };
+    let housekeeping = housekeeping::run(
+        hosting.clone(),
+        config.clone(),
+        services.process.clock.clone(),
+        failed.clone(),
+        stop.clone(),
+    );
+    chores.spawn(critical_task::watch("what logs need now and then", housekeeping));
+    let flushing = flushing::run(
+        hosting.clone(),
+        services.process.clock.clone(),
+        failed.clone(),
+        stop.clone(),
+    );
+    chores.spawn(critical_task::watch("the flushing of full segments", flushing));
+    for dir in hosting.dirs.dirs() {
+        let probing = probing::run(
+            hosting.clone(),
+            dir.clone(),
+            config.clone(),
+            failed.clone(),
+            stop.clone(),
+        );
+        chores.spawn(critical_task::watch("the probing of a log dir", probing));
+    }
+    let cleaning = cleaning::run(
+        hosting.clone(),
+        cleaning::CurrentMetadata {
+            quorum: services.controller.quorum.clone(),
+            published: services.metadata.published.clone(),
+        },
+        config,
+        services.process.clock.clone(),
+        failed,
+        stop.clone(),
+    );
+    chores.spawn(critical_task::watch("compaction", cleaning));
 }
 
 /// The task that sends transaction markers to partitions on this and other brokers.

@@ -8,7 +8,7 @@ use ottla_base::clock::{SharedClock, Uptime, WallWatch};
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::Timestamp;
-use ottla_disk::log::FailedDir;
+use ottla_disk::log::{FailedDir, LogDirs};
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -19,7 +19,7 @@ struct Chore {
     /// The interval. It is read anew after each run, so that a changed configuration takes effect.
     every_ms: fn(&BrokerConfig) -> i64,
     /// Does the work, and returns the log dirs that have failed meanwhile.
-    run: fn(&Hosting, Timestamp) -> Vec<FailedDir>,
+    run: fn(&LogDirs, Timestamp) -> Vec<FailedDir>,
     due: Uptime,
 }
 
@@ -36,53 +36,38 @@ fn chores(now: Uptime, config: &BrokerConfig) -> Vec<Chore> {
     vec![
         Chore {
             every_ms: |config| config.log_retention_check_interval_ms(),
-            run: |hosting, now| hosting.dirs.apply_retention(now),
+            run: |dirs, now| dirs.apply_retention(now),
             due: later,
         },
         Chore {
             every_ms: |config| config.log_flush_scheduler_interval_ms(),
-            run: |hosting, now| hosting.dirs.flush(now),
+            run: |dirs, now| dirs.flush(now),
             due: later,
         },
         Chore {
             every_ms: |config| config.log_flush_offset_checkpoint_interval_ms().into(),
-            run: |hosting, _| hosting.dirs.checkpoint_recovery_points(),
+            run: |dirs, _| dirs.checkpoint_recovery_points(),
             due: later,
         },
         Chore {
             every_ms: |config| config.log_flush_start_offset_checkpoint_interval_ms().into(),
-            run: |hosting, _| hosting.dirs.checkpoint_log_starts(),
+            run: |dirs, _| dirs.checkpoint_log_starts(),
             due: later,
         },
         Chore {
             every_ms: |config| config.replica_high_watermark_checkpoint_interval_ms(),
-            run: |hosting, _| checkpoint_and_probe(hosting),
+            run: |dirs, _| dirs.checkpoint_high_watermarks(),
             due: now + config.replica_high_watermark_checkpoint_interval_ms(),
         },
         Chore {
             every_ms: |config| config.producer_id_expiration_check_interval_ms().into(),
-            run: |hosting, now| {
-                hosting.dirs.expire_producers(now);
+            run: |dirs, now| {
+                dirs.expire_producers(now);
                 Vec::new()
             },
             due: now + i64::from(config.producer_id_expiration_check_interval_ms()),
         },
     ]
-}
-
-/// Unchanged high watermarks are not written, so they do not show that a disk has died. That matters only if other brokers rely on
-/// this one. Otherwise an idle disk may sleep.
-fn checkpoint_and_probe(hosting: &Hosting) -> Vec<FailedDir> {
-    let mut failed = hosting.dirs.checkpoint_high_watermarks();
-    if hosting
-        .replicas
-        .all()
-        .iter()
-        .any(|partition| partition.has_other_replicas())
-    {
-        failed.extend(hosting.dirs.probe());
-    }
-    failed
 }
 
 /// Rate limit for moves between log dirs.
@@ -152,10 +137,10 @@ pub async fn run(
         if due.is_empty() && !looks {
             continue;
         }
-        let (own, dirs) = (hosting.clone(), hosting.dirs.clone());
+        let dirs = hosting.dirs.clone();
         // All tasks that are due run on one thread.
         let done = spawn_blocking(move || {
-            let mut broken: Vec<_> = due.into_iter().flat_map(|run| run(&own, now)).collect();
+            let mut broken: Vec<_> = due.into_iter().flat_map(|run| run(&dirs, now)).collect();
             if looks {
                 broken.extend(dirs.delete_expired(now));
                 broken.extend(dirs.collect_failed());
@@ -187,7 +172,7 @@ mod tests {
     use ottla_base::clock::ManualClock;
     use ottla_base::system::{Instant, Scratch};
     use ottla_base::types::Uuid;
-    use ottla_disk::log::{Choice, FilePool, LogDirs};
+    use ottla_disk::log::{Choice, FilePool};
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test]

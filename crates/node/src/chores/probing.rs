@@ -1,0 +1,45 @@
+//! Notices a disk that has died or is full while nothing is written to it.
+//!
+//! Its replicas would stay in sync, and could be elected or be the only ones that a reassignment keeps. Kafka notices such a disk
+//! because it always writes the high watermarks. Here, unchanged checkpoints are not written, so that an idle disk may sleep.
+
+use crate::chores::housekeeping::tell_failed;
+use crate::replication::hosting::Hosting;
+use ottla_base::clock::milliseconds;
+use ottla_base::config::BrokerConfig;
+use ottla_base::system::spawn_blocking;
+use ottla_disk::log::{Dir, FailedDir};
+use std::sync::Arc;
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+
+/// Probes one log dir until `stop` changes, and sends it to `failed` if it fails. Each log dir has its own task, because a disk
+/// that hangs must not delay the others.
+pub async fn run(
+    hosting: Arc<Hosting>,
+    dir: Arc<Dir>,
+    config: impl Fn() -> Arc<BrokerConfig>,
+    failed: mpsc::Sender<FailedDir>,
+    mut stop: watch::Receiver<bool>,
+) {
+    loop {
+        let pause = milliseconds(config().replica_high_watermark_checkpoint_interval_ms().max(1));
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = stop.wait_for(|stopping| *stopping) => return,
+        }
+        if dir.is_online() && has_replicated_partition(&hosting, &dir) {
+            let (dirs, dir) = (hosting.dirs.clone(), dir.clone());
+            let broken = spawn_blocking(move || dirs.probe(&dir)).await.unwrap_or_default();
+            tell_failed(&hosting, Vec::from_iter(broken), &failed).await;
+        }
+    }
+}
+
+/// Whether other brokers rely on a log in this dir.
+fn has_replicated_partition(hosting: &Hosting, dir: &Arc<Dir>) -> bool {
+    hosting.replicas.all().iter().any(|partition| {
+        let hosted = || hosting.dirs.hosted(&partition.topic, partition.index);
+        partition.has_other_replicas() && hosted().is_some_and(|hosted| Arc::ptr_eq(&hosted.dir, dir))
+    })
+}
