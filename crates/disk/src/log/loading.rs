@@ -477,7 +477,11 @@ impl LogDirs {
                 end = log.end_offset();
             }
             // A power failure may have taken the first segments of a copy that was never flushed.
-            let has_beginning = log.recovery_point() > 0 || log.log_start() <= start.max(rival.log_start());
+            let begins_in_time = log.log_start() <= start.max(rival.log_start());
+            let has_beginning = log.recovery_point() > 0 || begins_in_time;
+            // An interrupted `mv` leaves a complete copy and a part of the original. An only replica is not checked for such gaps.
+            let has_no_gaps = log.was_compacted() || shares_all_gaps(log, rival);
+            let is_whole = begins_in_time && has_no_gaps && !report.shrunk.contains(&*log.path());
             // A log that was created while the other one was away has a later epoch, even if it never had a record.
             let was_used = log.end_offset() > 0;
             // If all records were deleted, the only epoch begins at the end.
@@ -486,8 +490,7 @@ impl LogDirs {
                 has_beginning,
                 log.epoch_at(end - 1).or(log.epoch_at(end)),
                 end,
-                // An interrupted `mv` leaves a complete copy and a part of the original. In an only replica, nothing else shows that.
-                !report.shrunk.contains(&*log.path()),
+                is_whole,
             )
         };
         // The old folder of a move is opened last, and must not win a tie.

@@ -1551,8 +1551,11 @@ fn a_folder_that_was_copied_after_a_clean_stop_does_not_replace_its_original() {
 
 #[test]
 fn a_folder_that_was_copied_after_a_clean_stop_replaces_an_original_that_was_partly_deleted() {
-    for deleted in 0..2 {
+    for (deleted, knows_size) in [(0, true), (1, true), (0, false), (1, false)] {
         let broker = copy_folder_by_hand();
+        if !knows_size {
+            std::fs::remove_file(broker.path("two").join(checkpoint::CLOSED_SIZES)).unwrap();
+        }
         let segment = broker.dirs.get("t", 1).unwrap().segments()[deleted].log_path();
         std::fs::remove_file(segment).unwrap();
         let (broker, _) = broker.restart(false);
