@@ -195,6 +195,9 @@ impl Endings {
                 let if_clock_is_ahead = first_since(unended.began.saturating_sub(LARGEST_SKEW_MS));
                 match (if_clock_is_ahead, first_since(unended.began)) {
                     (Some(one), Some(other)) if one.commit != other.commit => return Some(Fate::Unclear),
+                    // The partition has forgotten earlier batches of this epoch. The commit may be theirs, and these records may
+                    // belong to a later transaction that the coordinator has lost.
+                    (Some(one), None) if one.commit && !unended.is_first_of_epoch => return Some(Fate::Unclear),
                     // The first batch of an epoch most likely belongs to its first transaction, whatever its timestamp is.
                     (None, _) if unended.is_first_of_epoch => return Some(Fate::Unclear),
                     _ => if_clock_is_ahead,
@@ -570,6 +573,22 @@ mod tests {
         }
         driver.reload();
         let unended = without_marker(producer, driver.world.now);
+        assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+    }
+
+    #[test]
+    fn records_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.reload();
+        // The topic was created again, and the coordinator has lost the next transaction.
+        let unended = Unended {
+            is_first_of_epoch: false,
+            ..without_marker(producer, driver.world.now + 1_000)
+        };
         assert_eq!(ask(&mut driver, unended), Fate::Unclear);
     }
 
