@@ -115,11 +115,11 @@ impl LogDirs {
             .collect()
     }
 
-    /// Writes and flushes a small file, and takes the log dir offline if its disk is broken or full. This holds no lock, so a disk
+    /// Writes and flushes a small file, and takes the log dir offline if that fails. This holds no lock, so a disk
     /// that hangs blocks only the caller.
     pub fn probe(&self, dir: &Arc<Dir>) -> Option<FailedDir> {
         let error = replace(&dir.path().join(PROBE), b"\n", true).err()?;
-        (limits::is_of_disk(&error) && dir.is_online()).then(|| self.failed(dir, error.to_string()))
+        (!limits::is_out_of_files(&error) && dir.is_online()).then(|| self.failed(dir, error.to_string()))
     }
 
     /// Called every 60 s and at shutdown.

@@ -320,6 +320,10 @@ impl Hanging {
             Err(ErrorCode::NotCoordinator) if partition.role().leads => return Look::TooEarly,
             Err(_) => return Look::Pending,
         }
+        // After another power failure, the coordinator may have moved on too far to tell the outcome again. If the flush fails, the
+        // log goes offline.
+        let log = partition.log();
+        let _ = may_take_long(|| log.flush(log.end_offset(), self.clock.now()));
         warn!(
             "{}-{}: the end of the transaction that producer {} began at offset {} was lost; it is {} now",
             partition.topic,
