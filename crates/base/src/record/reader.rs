@@ -69,6 +69,7 @@ pub struct Skimmed {
 }
 
 /// Skips one record. Its length must be exact, because consumers rely on it.
+#[inline(always)]
 pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
     let length = u64::try_from(source.varint()?).ok()?;
     let start = source.taken();
@@ -151,6 +152,7 @@ fn nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 }
 
 /// Skips bytes with their length in front, and returns that length. It is negative for null.
+#[inline(always)]
 fn skip_nullable(source: &mut (impl Source + ?Sized)) -> Option<i32> {
     let length = source.varint()?;
     if let Ok(length) = usize::try_from(length) {

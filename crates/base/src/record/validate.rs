@@ -301,11 +301,11 @@ impl Check<'_> {
         if self.origin != Origin::Client {
             return Ok(());
         }
-        let range = format!("[{}, {}]", header.base_offset, header.last_offset());
+        let (first, last) = (header.base_offset, header.last_offset());
         let count_from_offsets = i64::from(header.last_offset_delta) + 1;
         if count_from_offsets <= 0 {
             return self.refuse(format!(
-                "Batch has an invalid offset range: {range} in topic partition {partition}"
+                "Batch has an invalid offset range: [{first}, {last}] in topic partition {partition}"
             ));
         }
         let count = header.count;
@@ -316,7 +316,7 @@ impl Check<'_> {
         }
         if count_from_offsets != i64::from(count) {
             return self.refuse(format!(
-                "Inconsistent batch offset range {range} and count of records {count} in topic partition {partition}"
+                "Inconsistent batch offset range [{first}, {last}] and count of records {count} in topic partition {partition}"
             ));
         }
         if header.is_control() {
@@ -446,6 +446,7 @@ impl Check<'_> {
     }
 
     /// The error of one record, if any: a missing key in a compacted topic, or an invalid timestamp.
+    #[inline(always)]
     fn judge(&self, record: &Skimmed, timestamp: Timestamp, kind: &str) -> Option<(ErrorCode, String)> {
         let offset = self
             .batch

@@ -2,6 +2,8 @@
 //!
 //! Zigzag encoding maps 0, -1, 1, -2 to 0, 1, 2, 3, so that small negative numbers stay short. A varint stores seven
 //! bits in each byte, the lowest first. The highest bit of a byte is set if another byte follows.
+//!
+//! Validation reads six varints in each produced record. A call would cost more than most of them, so they are inlined.
 
 use std::io;
 use std::io::BufRead;
@@ -16,6 +18,7 @@ pub trait Source {
     fn taken(&self) -> u64;
 
     /// Reads a 64-bit number. Returns `None` if it does not end within ten bytes.
+    #[inline(always)]
     fn varlong(&mut self) -> Option<i64> {
         let mut value: u64 = 0;
         for shift in (0..70).step_by(7) {
@@ -29,6 +32,7 @@ pub trait Source {
     }
 
     /// Reads a 32-bit number. Returns `None` if it does not end within five bytes.
+    #[inline(always)]
     fn varint(&mut self) -> Option<i32> {
         let mut value: u32 = 0;
         for shift in (0..35).step_by(7) {
@@ -43,12 +47,14 @@ pub trait Source {
 }
 
 impl Source for &[u8] {
+    #[inline]
     fn byte(&mut self) -> Option<u8> {
         let (first, rest) = self.split_first()?;
         *self = rest;
         Some(*first)
     }
 
+    #[inline]
     fn skip(&mut self, count: usize) -> Option<()> {
         *self = self.get(count..)?;
         Some(())
@@ -62,6 +68,7 @@ impl Source for &[u8] {
     }
 
     /// A slice only knows what is left. The negated length grows by one with each byte that is taken.
+    #[inline]
     fn taken(&self) -> u64 {
         (self.len() as u64).wrapping_neg()
     }
