@@ -29,23 +29,22 @@ impl ProducerIds {
     pub async fn next<F>(
         &self,
         mut fetch: impl FnMut() -> F,
-        known: impl FnOnce() -> HashSet<ProducerId>,
+        known: impl Fn() -> HashSet<ProducerId>,
     ) -> Result<ProducerId, ErrorCode>
     where
         F: Future<Output = Result<Range<ProducerId>, ErrorCode>>,
     {
         let left = timeout(LONGEST_WAIT, self.left.lock()).await;
         let mut left = left.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
-        if left.is_empty() {
-            *left = fetch().await?;
-        }
-        let in_use = self
-            .in_use
-            .get_or_init(|| known().into_iter().filter(|id| *id >= left.start).collect());
-        for _ in 1..MOST_BLOCKS {
-            match left.find(|id| !in_use.contains(id)) {
-                Some(id) => return Ok(id),
-                None => *left = fetch().await?,
+        for _ in 0..MOST_BLOCKS {
+            if left.is_empty() {
+                *left = fetch().await?;
+            }
+            let in_use = self
+                .in_use
+                .get_or_init(|| known().into_iter().filter(|id| *id >= left.start).collect());
+            if let Some(id) = left.find(|id| !in_use.contains(id)) {
+                return Ok(id);
             }
         }
         Err(ErrorCode::CoordinatorLoadInProgress)
