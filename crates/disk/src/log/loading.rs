@@ -485,13 +485,10 @@ impl LogDirs {
             // A log that was created while the other one was away has a later epoch, even if it never had a record.
             let was_used = log.end_offset() > 0;
             // If all records were deleted, the only epoch begins at the end.
-            (
-                was_used,
-                has_beginning,
-                log.epoch_at(end - 1).or(log.epoch_at(end)),
-                end,
-                is_whole,
-            )
+            let epoch = log.epoch_at(end - 1).or(log.epoch_at(end));
+            // A follower that has begun at the end of its leader's log has no epochs. Then only the offsets can be compared.
+            let epoch = epoch.filter(|_| rival.latest_epoch().is_some());
+            (was_used, has_beginning, epoch, end, is_whole)
         };
         // The old folder of a move is opened last, and must not win a tie.
         let (winner, loser) = if rank(&other.log, &hosted.log) >= rank(&hosted.log, &other.log) {
@@ -582,14 +579,18 @@ impl LogDirs {
     }
 }
 
-/// Whether `log` has no damage, and `rival` has no record in the gaps between its segments.
+/// Whether `log` has no damage, and `rival` has no intact record in the gaps between its segments.
 fn shares_all_gaps(log: &Log, rival: &Log) -> bool {
     let segments = log.segments();
     let is_shared = |(closed, next): (&Arc<Segment>, &Arc<Segment>)| {
         let Ok(last) = closed.last_batch() else { return false };
         let end = last.map_or(closed.base_offset, |last| last.next_offset());
         let found = rival.read(end.max(rival.log_start()), 1, true, next.base_offset);
-        matches!(found, Err(ReadError::OutOfRange { .. })) || found.is_ok_and(|found| found.is_empty())
+        match found {
+            Ok(found) => found.is_empty(),
+            Err(ReadError::OutOfRange { .. } | ReadError::Corrupt) => true,
+            Err(ReadError::Io(_)) => false,
+        }
     };
     segments.iter().all(|segment| segment.damage().is_empty())
         && segments.iter().zip(segments.iter().skip(1)).all(is_shared)

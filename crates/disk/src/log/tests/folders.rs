@@ -12,7 +12,7 @@ use ottla_base::record::batch::Batch;
 use ottla_base::system::TestFolder;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -1434,6 +1434,25 @@ fn an_empty_log_does_not_replace_the_full_one_of_a_log_dir_that_is_put_back() {
 }
 
 #[test]
+fn an_old_folder_does_not_replace_a_log_that_begins_after_its_end() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    std::fs::rename(broker.path("one/t-0"), broker.path("away")).unwrap();
+    let (broker, _) = broker.restart(false);
+    broker.create(0);
+    broker
+        .dirs
+        .get("t", 0)
+        .unwrap()
+        .truncate_fully_and_start_at(500, NOW)
+        .unwrap();
+    std::fs::rename(broker.path("away"), broker.path("two/t-0")).unwrap();
+    let (broker, _) = broker.restart(true);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 500);
+}
+
+#[test]
 fn a_folder_from_a_retired_log_dir_is_checked_but_not_cut() {
     for is_damaged in [false, true] {
         let (retired, broker) = (Broker::start(), Broker::start());
@@ -1535,12 +1554,32 @@ fn copy_folder_by_hand() -> Broker {
     (0..2).for_each(|partition| broker.create(partition));
     broker.fill(1, 20);
     broker.dirs.close_clean(1, 1, NOW);
-    let copy = broker.path("one/t-1");
-    std::fs::create_dir(&copy).unwrap();
-    for file in std::fs::read_dir(broker.path("two/t-1")).unwrap().flatten() {
-        std::fs::copy(file.path(), copy.join(file.file_name())).unwrap();
-    }
+    copy_files(&broker.path("two/t-1"), &broker.path("one/t-1"));
     broker
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    std::fs::create_dir(to).unwrap();
+    for file in std::fs::read_dir(from).unwrap().flatten() {
+        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+}
+
+#[test]
+fn the_copy_of_a_compacted_log_on_a_new_disk_replaces_an_original_that_has_lost_its_end() {
+    let broker = Broker::start();
+    broker.create(0);
+    let segments = broker.fill_with_gaps().segments();
+    broker.dirs.close_clean(1, 1, NOW);
+    std::fs::remove_file(broker.path("two").join(checkpoint::CLOSED_SIZES)).unwrap();
+    copy_files(&broker.path("one/t-0"), &broker.path("two/t-0"));
+    segments.iter().skip(2).for_each(|segment| segment.remove().unwrap());
+    let (broker, report) = broker.restart(false);
+    assert_eq!(
+        broker.dirs.hosted("t", 0).unwrap().dir.path(),
+        broker.path("two"),
+        "{report:?}"
+    );
 }
 
 #[test]
