@@ -7,7 +7,7 @@
 //! such a failure the broker asks the coordinator for the `Fate` of each open transaction, and writes the marker again.
 
 use crate::transaction::state::TransactionStatus;
-use crate::transaction::transaction::Transaction;
+use crate::transaction::transaction::{Transaction, skip_lost_epochs};
 use crate::transaction::turn::Turn;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
 use compact_str::CompactString;
@@ -46,6 +46,8 @@ pub struct Unended {
     pub markers_kept_since: Timestamp,
     /// Timestamp of the transaction's first batch, set by the producer's clock; `NO_TIMESTAMP` if unknown.
     pub began: Timestamp,
+    /// Whether the broker has set that timestamp instead, as it does for committed offsets.
+    pub has_broker_time: bool,
     /// Whether that batch has the sequence number 0, so that it is the first one of its epoch in this partition.
     pub is_first_of_epoch: bool,
 }
@@ -65,6 +67,8 @@ pub struct Endings {
     set_back_from: Option<Timestamp>,
     /// The endings in each partition, oldest first.
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
+    /// Whether the producer has begun another transaction since. Its ending is not collected any more.
+    is_outdated: bool,
 }
 
 /// The outcome of one transaction, or of several consecutive ones that ended in the same way.
@@ -125,6 +129,18 @@ impl Endings {
             decided: NO_TIMESTAMP,
             set_back_from: None,
             partitions: HashMap::new(),
+            is_outdated: false,
+        }
+    }
+
+    /// Call this if the producer goes on after the log was loaded. Only the endings of transactions with their own epoch stay,
+    /// because later transactions cannot be confused with them.
+    pub(in crate::transaction) fn outdate(&mut self) {
+        if !std::mem::replace(&mut self.is_outdated, true) {
+            self.partitions.retain(|_, endings| {
+                endings.retain(|ending| ending.marker_epoch.is_none());
+                !endings.is_empty()
+            });
         }
     }
 
@@ -207,12 +223,15 @@ impl Endings {
             // back since.
             Some(last_marker) => {
                 let latest_first = endings.iter().rev().filter(is_possible);
-                // The marker is either that of the latest transaction, or that of the one before it.
-                let is_simultaneous = |latest: &Ending| [latest.started, latest.decided] == [last_marker; 2];
-                if latest_first.clone().next().is_some_and(is_simultaneous) {
+                let is_later = |ending: &&Ending| ending.decided > last_marker;
+                let later: Vec<_> = latest_first.clone().take_while(is_later).collect();
+                // If a transaction began and ended in the marker's millisecond, the marker may be that of the one before it.
+                if let Some(ending) = latest_first.clone().nth(later.len())
+                    && [ending.started, ending.decided] == [last_marker; 2]
+                    && later.last().is_none_or(|next| next.commit != ending.commit)
+                {
                     return Some(Fate::Unclear);
                 }
-                let later: Vec<_> = latest_first.take_while(|ending| ending.decided > last_marker).collect();
                 let is_kept = |ending: &&&Ending| ending.decided >= unended.markers_kept_since;
                 match later.iter().rfind(is_kept) {
                     None if may_be_current && !later.is_empty() => return Some(Fate::Unclear),
@@ -220,7 +239,10 @@ impl Endings {
                 }
             }
         };
+        let is_older = |ending: &Ending| shares_epoch && unended.has_broker_time && ending.decided < unended.began;
         Some(match ending {
+            // The partition may have lost that whole transaction, and the coordinator the open one.
+            Some(ending) if ending.commit && is_older(ending) => Fate::Unclear,
             Some(ending) => Fate::Ended {
                 commit: ending.commit,
                 epoch: ending.marker_epoch.unwrap_or(epoch.saturating_add(1)),
@@ -238,7 +260,7 @@ impl Transactions {
     pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
         let producer = unended.producer;
         let endings = self.endings.get(&producer.id);
-        let known = self.known.values().find(|known| known.producer.id == producer.id);
+        let known = self.by_producer(producer.id).map(|(_, known)| known);
         let may_be_current = known.is_some_and(|known| known.has(&unended.topic, unended.partition));
         let ended = endings.and_then(|endings| endings.of(unended, may_be_current));
         let Some(known) = known else {
@@ -277,7 +299,10 @@ impl Transactions {
         // The log begins with the latest record of each transactional id. If that transaction has ended, earlier ones
         // with the same epoch are unknown.
         let is_over = !matches!(known.state, TransactionStatus::Empty | TransactionStatus::Ongoing);
-        if ahead == 0 && !owns_epoch && is_over && endings.is_none_or(|endings| endings.partitions.is_empty()) {
+        // They are also unknown once the producer has gone on.
+        let endings = endings.filter(|endings| !endings.is_outdated);
+        let lacks_endings = endings.is_none_or(|endings| is_over && endings.partitions.is_empty());
+        if ahead == 0 && !owns_epoch && lacks_endings {
             return Fate::Unclear;
         }
         if ahead <= 0 {
@@ -299,10 +324,11 @@ impl Transactions {
     /// Fences a producer that wrote with this epoch, if this coordinator knows it. Its transaction was aborted in some
     /// partitions, so it must not go on and commit the rest.
     pub(in crate::transaction) fn fence(&mut self, turn: &mut Turn<'_>, producer: Producer) -> Result<(), ErrorCode> {
-        // With the epoch of the abort marker, the producer's EndTxn would look like the repetition of a successful one.
-        let epoch = producer.epoch.saturating_add(2);
-        let is_it = |known: &Transaction| known.producer.id == producer.id && known.producer.epoch <= producer.epoch;
-        let Some((id, known)) = self.known.iter().find(|(_, known)| is_it(known)) else {
+        // The producer may be several lost transactions further. And with the epoch of the abort marker, its EndTxn would look
+        // like the repetition of a successful one.
+        let epoch = skip_lost_epochs(producer.epoch).max(producer.epoch.saturating_add(2));
+        let known = self.by_producer(producer.id);
+        let Some((id, known)) = known.filter(|(_, known)| known.producer.epoch <= producer.epoch) else {
             return Ok(());
         };
         // With a higher epoch, the markers of the prepared transaction would also end later ones that were lost here.
@@ -525,12 +551,7 @@ mod tests {
 
     #[test]
     fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
-        let mut driver = Driver::new();
-        let producer = driver.begin("x", None).unwrap();
-        driver.add("x", producer, &[0], SHARED_EPOCH);
-        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-        driver.settle();
-        driver.reload();
+        let (mut driver, producer) = reloaded_after_a_commit();
         let now = driver.world.now;
         assert_eq!(
             fate(&mut driver, producer, 0, Some(now)),
@@ -549,6 +570,85 @@ mod tests {
         );
     }
 
+    /// A coordinator whose log has one transaction of a producer with a shared epoch, committed in partition 0.
+    fn reloaded_after_a_commit() -> (Driver, Producer) {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.reload();
+        (driver, producer)
+    }
+
+    #[test]
+    fn a_committed_transaction_is_not_aborted_because_its_producer_goes_on_elsewhere() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+        driver.add("x", producer, &[1], SHARED_EPOCH);
+        assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+    }
+
+    #[test]
+    fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_producer_has_gone_on() {
+        let mut driver = Driver::new();
+        let first = driver.begin("x", None).unwrap();
+        driver.add("x", first, &[0], OWN_EPOCHS);
+        let mut producer = driver.end("x", first, false, OWN_EPOCHS).unwrap();
+        driver.settle();
+        driver.reload();
+        let second = producer;
+        for _ in 0..2 {
+            driver.add("x", producer, &[1], OWN_EPOCHS);
+            producer = driver.end("x", producer, true, OWN_EPOCHS).unwrap();
+            driver.settle();
+        }
+        assert_eq!(fate(&mut driver, first, 0, None), LOST);
+        assert_eq!(fate(&mut driver, second, 1, None), Fate::Unclear);
+    }
+
+    #[test]
+    fn an_abort_in_the_millisecond_of_the_previous_marker_does_not_get_the_next_outcome() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        let last_marker = driver.world.now;
+        for commit in [false, true] {
+            driver.add("x", producer, &[0], SHARED_EPOCH);
+            driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+            driver.settle();
+            driver.world.now += 10;
+        }
+        driver.reload();
+        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+    }
+
+    #[test]
+    fn a_producer_is_fenced_however_many_of_its_transactions_were_lost() {
+        for lost in 0..5 {
+            let mut driver = Driver::new();
+            let mut producer = driver.begin("x", None).unwrap();
+            driver.run(Command::Fence(producer));
+            producer.epoch += lost;
+            assert_eq!(driver.add("x", producer, &[0], OWN_EPOCHS), ErrorCode::ProducerFenced);
+        }
+    }
+
+    #[test]
+    fn offsets_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        let decided = driver.world.now;
+        let committed = Fate::Ended { commit: true, epoch: 0 };
+        for last_marker in [NO_TIMESTAMP, decided - 1] {
+            for (began, expected) in [(decided, committed), (decided + 1, Fate::Unclear)] {
+                let unended = Unended {
+                    last_marker: Some(last_marker),
+                    has_broker_time: true,
+                    ..without_marker(producer, began)
+                };
+                assert_eq!(ask(&mut driver, unended), expected);
+            }
+        }
+    }
+
     fn without_marker(producer: Producer, began: Timestamp) -> Unended {
         Unended {
             producer,
@@ -557,6 +657,7 @@ mod tests {
             last_marker: Some(NO_TIMESTAMP),
             markers_kept_since: Timestamp::MIN,
             began,
+            has_broker_time: false,
             is_first_of_epoch: true,
         }
     }
@@ -578,12 +679,7 @@ mod tests {
 
     #[test]
     fn records_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
-        let mut driver = Driver::new();
-        let producer = driver.begin("x", None).unwrap();
-        driver.add("x", producer, &[0], SHARED_EPOCH);
-        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-        driver.settle();
-        driver.reload();
+        let (mut driver, producer) = reloaded_after_a_commit();
         // The topic was created again, and the coordinator has lost the next transaction.
         let unended = Unended {
             is_first_of_epoch: false,
@@ -636,12 +732,7 @@ mod tests {
 
     #[test]
     fn endings_are_kept_only_while_they_are_needed() {
-        let mut driver = Driver::new();
-        let producer = driver.begin("x", None).unwrap();
-        driver.add("x", producer, &[0], SHARED_EPOCH);
-        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-        driver.settle();
-        driver.reload();
+        let (mut driver, _) = reloaded_after_a_commit();
         assert_eq!(driver.machine.endings.len(), 1);
         driver.run(Command::ForgetEndings);
         assert!(driver.machine.endings.is_empty());

@@ -21,6 +21,12 @@ pub const NO_TIMEOUT: i32 = i32::MAX;
 /// take the records of a producer with such an epoch for duplicates.
 const SKIPPED_EPOCHS: ProducerEpoch = 1_000;
 
+/// An epoch beyond those that may have followed this one before a power failure.
+pub(in crate::transaction) fn skip_lost_epochs(epoch: ProducerEpoch) -> ProducerEpoch {
+    // One epoch is left for a transaction, whose marker may be needed to end an earlier one.
+    epoch.saturating_add(SKIPPED_EPOCHS).min(LAST_EPOCH - 1).max(epoch)
+}
+
 /// `transaction.version` 0: a producer keeps its epoch for all its transactions.
 pub const SHARED_EPOCH: i16 = 0;
 /// From this `transaction.version` on, each transaction has its own epoch (KIP-890).
@@ -95,9 +101,7 @@ impl Transaction {
         };
         (self.producer.epoch != NO_EPOCH && last_active <= time).then(|| {
             let mut skipped = self.clone();
-            // One epoch is left for a transaction, whose marker may be needed to end an earlier one.
-            let epoch = self.producer.epoch.saturating_add(SKIPPED_EPOCHS).min(LAST_EPOCH - 1);
-            skipped.producer.epoch = epoch.max(self.producer.epoch);
+            skipped.producer.epoch = skip_lost_epochs(self.producer.epoch);
             skipped
         })
     }

@@ -30,6 +30,8 @@ pub enum Timer {
 pub struct Transactions {
     /// The state of each transactional id.
     pub(in crate::transaction) known: BTreeMap<CompactString, Transaction>,
+    /// The transactional id of each producer id in `known`.
+    ids: HashMap<ProducerId, CompactString>,
     /// Transactional ids with markers that no messenger has taken yet.
     pub(in crate::transaction) due: BTreeSet<CompactString>,
     /// Transactional ids whose markers a messenger has taken.
@@ -39,8 +41,7 @@ pub struct Transactions {
     /// Round of the current messenger. Confirmations of an earlier round are ignored, because all markers are sent
     /// again.
     pub(in crate::transaction) round: u64,
-    /// How transactions have ended, as far as the log contained it when it was loaded. The entries of a producer are
-    /// dropped at its next transaction.
+    /// How transactions have ended, as far as the log contained it when it was loaded.
     pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
     /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
@@ -63,6 +64,25 @@ impl Transactions {
         Transactions {
             skips_endings: true,
             ..Transactions::default()
+        }
+    }
+
+    /// The transactional id that has this producer id now, and its state.
+    pub(in crate::transaction) fn by_producer(&self, producer: ProducerId) -> Option<(&CompactString, &Transaction)> {
+        self.known.get_key_value(self.ids.get(&producer)?)
+    }
+
+    /// Updates `ids`. Call this before the record changes `known`.
+    fn note_producer(&mut self, record: &Record) {
+        let id = &record.transactional_id;
+        let before = self.known.get(id).map(|known| known.producer.id);
+        let after = record.transaction.as_ref().map(|next| next.producer.id);
+        if before != after {
+            // A controller that has lost metadata may have given the old producer id to another transactional id.
+            if let Some(before) = before.filter(|before| self.ids.get(before) == Some(id)) {
+                self.ids.remove(&before);
+            }
+            self.ids.extend(after.map(|after| (after, id.clone())));
         }
     }
 
@@ -176,14 +196,17 @@ impl Machine for Transactions {
         let id = &record.transactional_id;
         self.due.remove(id);
         self.taken.remove(id);
+        self.note_producer(record);
         let Some(transaction) = &record.transaction else {
             self.known.remove(id);
             return;
         };
         if self.skips_endings {
             // A transaction that times out during the start must not hide how earlier ones have ended.
-            if matches!(transaction.state, TransactionStatus::Empty | TransactionStatus::Ongoing) {
-                self.endings.remove(&transaction.producer.id);
+            if matches!(transaction.state, TransactionStatus::Empty | TransactionStatus::Ongoing)
+                && let Some(endings) = self.endings.get_mut(&transaction.producer.id)
+            {
+                endings.outdate();
             }
         } else {
             let Producer { id, epoch } = transaction.producer;

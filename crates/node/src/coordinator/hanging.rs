@@ -69,6 +69,8 @@ struct Open {
     may_lack_marker: bool,
     /// Its producer, if no coordinator knows the transaction. That producer may still be running.
     abandoned_by: Option<Producer>,
+    /// Whether its coordinator has known the transaction, but not its outcome. It may be committed, so it is never abandoned.
+    was_unclear: bool,
     /// The result of `last_marker_in`.
     last_marker: OnceLock<Option<Timestamp>>,
 }
@@ -273,6 +275,8 @@ impl Hanging {
                 Timestamp::MIN
             },
             began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
+            has_broker_time: partition.topic == self.groups.topic()
+                || first.is_some_and(|first| first.is_log_append_time()),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
         let fate = self.transactions.fate(&image, &unended).await;
@@ -284,11 +288,15 @@ impl Hanging {
             Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
             Ok(Fate::Unknown) if self.unchanged(open).is_none() => Look::Over,
-            Ok(Fate::Unknown) => {
+            Ok(Fate::Unknown) if !open.was_unclear => {
                 open.abandoned_by = Some(unended.producer);
                 Look::Pending
             }
-            Ok(Fate::Pending | Fate::Unclear) | Err(_) => Look::Pending,
+            Ok(Fate::Unclear) => {
+                open.was_unclear = true;
+                Look::Pending
+            }
+            Ok(Fate::Pending | Fate::Unknown) | Err(_) => Look::Pending,
         }
     }
 
@@ -350,6 +358,7 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
             abandoned_by: None,
+            was_unclear: false,
             last_marker: OnceLock::new(),
         });
     open.collect()

@@ -214,6 +214,7 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
     driver.settle();
     let unended = Unended {
         began: 0,
+        has_broker_time: false,
         markers_kept_since: i64::MIN,
         is_first_of_epoch: true,
         producer: last,
