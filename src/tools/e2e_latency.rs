@@ -85,7 +85,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     let producer = with(&[("linger.ms", "0"), ("acks", acks)]);
     let settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(Ended::failed)?;
     let consumer = ConsumerSettings::new(servers, &consumer).map_err(Ended::failed)?;
-    let producer = ProducerSettings::new(servers, &producer).map_err(Ended::failed)?;
+    let producer = ProducerSettings::without_transactions(servers, &producer).map_err(Ended::failed)?;
     let mut consumer = Consumer::new(consumer);
     for partition in 0..partitions(Client::new(settings), topic).await? {
         consumer.assign(topic, partition, Start::Latest);

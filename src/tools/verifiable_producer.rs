@@ -193,7 +193,7 @@ fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
     given.insert("retries".to_owned(), "0".to_owned());
     given.extend(config(HELP, arguments, "--producer.config")?);
     let servers = arguments.text("--bootstrap-server").unwrap_or_default();
-    ProducerSettings::new(servers, &given).map_err(Ended::failed)
+    ProducerSettings::without_transactions(servers, &given).map_err(Ended::failed)
 }
 
 /// Reads the properties file. Two options can name it, of which `old` is deprecated.

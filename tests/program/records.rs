@@ -69,6 +69,17 @@ fn killing_a_broker_causes_no_lost_or_duplicate_records() {
     broker.stop();
 }
 
+#[test]
+fn a_producer_refuses_a_transactional_id_because_it_would_never_commit() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let words = ["--command-property", "transactional.id=app"];
+    let sent = tool("console-producer", broker.port, &words).output().unwrap();
+    let names_the_key = String::from_utf8_lossy(&sent.stderr).contains("transactional.id");
+    assert!(sent.status.code() == Some(1) && names_the_key, "{sent:?}");
+    broker.stop();
+}
+
 /// Many lines that end with `\r` instead of `\n`, more than fit into a request.
 #[test]
 fn the_console_producer_accepts_lines_that_end_with_a_carriage_return() {

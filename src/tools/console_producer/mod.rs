@@ -230,7 +230,7 @@ fn settings(options: &Options) -> Result<ProducerSettings, Ended> {
         properties::merge(&mut given, key, options, option, usual)?;
     }
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
-    ProducerSettings::new(servers, &given).map_err(Ended::failed)
+    ProducerSettings::without_transactions(servers, &given).map_err(Ended::failed)
 }
 
 /// Packs the sizes of key and value into the record's mark, for the error message if the record is lost. Each size is

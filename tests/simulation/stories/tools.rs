@@ -1,20 +1,41 @@
 //! Stories about the producer and the consumer of the command-line tools.
 
 use crate::client::Client;
+use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
-use crate::stories::{ALONE, Stage, Story, story};
+use crate::stories::{ALONE, CLUSTER, Stage, Story, story};
 use crate::tools;
 use crate::topics::NUMBERS;
+use ottla_base::system::simulated::net;
 use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
 use std::io;
 
 pub const ALL: &[Story] = &[
+    story("tool-asks-a-cut-off-broker", CLUSTER, |stage| {
+        Box::pin(tool_asks_a_cut_off_broker(stage))
+    }),
     story("throttled-tool", ALONE, |stage| Box::pin(throttled_tool(stage))),
     story("throttled-tool-fills-its-socket", ALONE, |stage| {
         Box::pin(throttled_tool_fills_its_socket(stage))
     }),
 ];
+
+/// The broker that the producer has asked for metadata is cut off from the cluster, and still names itself as the leader.
+async fn tool_asks_a_cut_off_broker(stage: &Stage) {
+    stage.let_lead(1).await;
+    let producer = tools::producer(stage.history.clone(), &[]);
+    for number in 0..2 {
+        tools::send(&producer, number).await;
+        producer.flush().await;
+        for node in [2, 3, CONTROLLER] {
+            net::cut(1, node);
+            net::cut(node, 1);
+        }
+    }
+    net::mend_all();
+    stage.judge(NUMBERS.partition(0)).await;
+}
 
 /// A quota mutes the connection for longer than the producer's request timeout.
 async fn throttled_tool(stage: &Stage) {

@@ -111,7 +111,7 @@ fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, Ended> {
     ] {
         way.properties.insert(key.to_owned(), value.to_owned());
     }
-    ProducerSettings::new(&way.servers, &way.properties).map_err(Ended::failed)
+    ProducerSettings::without_transactions(&way.servers, &way.properties).map_err(Ended::failed)
 }
 
 /// Prints the output format for each record of an acknowledged batch, or remembers why the batch failed.

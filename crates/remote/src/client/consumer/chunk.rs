@@ -12,8 +12,8 @@ use ottla_base::record::{Batch, Record, batches};
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, ProducerId};
 use ottla_schema::fetch_response::AbortedTransaction;
 
-/// Maximum decompressed size of a batch.
-const LARGEST_BATCH: usize = 256 << 20;
+/// Maximum decompressed size of a batch. It is the largest that a broker accepts.
+const LARGEST_BATCH: usize = 2 << 30;
 
 /// A record with its origin.
 pub struct Arrived<'a> {

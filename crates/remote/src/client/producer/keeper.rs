@@ -76,7 +76,9 @@ pub(super) async fn expire(shared: Arc<Shared>) {
 async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()>) {
     let topics = {
         let mut state = shared.state.lock();
-        state.stale = false;
+        if std::mem::take(&mut state.stale) {
+            client.prefer_another_broker();
+        }
         state.topics.keys().cloned().collect()
     };
     let told = client.metadata("metadata", Some(topics), true).await;

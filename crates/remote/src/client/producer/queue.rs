@@ -10,7 +10,7 @@ use ottla_base::record::compress::Compression;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::record::{BatchBuilder, BatchHeader, BatchSpec, Record};
 use ottla_base::system::Instant;
-use ottla_base::types::{NodeId, ProducerEpoch, ProducerId};
+use ottla_base::types::{LeaderEpoch, NodeId, ProducerEpoch, ProducerId, Uuid};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub type Identity = (ProducerId, ProducerEpoch);
 /// Sequence numbers go from 0 to 2^31-1, and then start again at 0.
 const SEQUENCES: i64 = 1 << 31;
 
-/// Distance between the order numbers of two batches. When a batch is split, its records get numbers in between.
+/// Distance between the order numbers of two batches. When a batch is split, its halves get numbers in between.
 const ORDERS: u64 = 1 << 32;
 
 /// Maximum memory that is allocated in advance for a batch.
@@ -71,35 +71,33 @@ impl Batch {
         bytes
     }
 
-    /// Splits the batch into batches with one record each, for a broker that does not accept larger ones. They keep the
-    /// position of this batch.
-    pub fn split(&mut self) -> Vec<Batch> {
+    /// Splits the batch into two halves, for a broker that does not accept its size. They keep the position of this batch.
+    pub fn split(&mut self) -> [Batch; 2] {
         let bytes = self.bytes(None, Compression::NONE, false);
-        let mut parts = Vec::with_capacity(self.marks.len());
-        let mut marks = self.marks.iter();
-        let split = |record: Record<'_>| {
-            let mut builder = BatchBuilder::new(BatchSpec::default());
-            let headers: Vec<_> = record.headers().collect();
-            builder.push(record.timestamp, record.key, record.value, &headers);
+        let middle = self.marks.len() / 2;
+        [0..middle, middle..self.marks.len()].map(|half| {
+            let (mut builder, mut place) = (BatchBuilder::new(BatchSpec::default()), 0);
+            // This client has built the batch, so it is valid.
+            let _ = Batch::read(&bytes, |record| {
+                if half.contains(&place) {
+                    let headers: Vec<_> = record.headers().collect();
+                    builder.push(record.timestamp, record.key, record.value, &headers);
+                }
+                place += 1;
+                place < half.end
+            });
             // The broker has refused the batch, so its sequence numbers can be used for its records.
-            let place = parts.len() as i64;
-            let sequence = self
-                .sequence
-                .map(|first| ((i64::from(first) + place) % SEQUENCES) as i32);
-            parts.push(Batch {
-                order: self.order + parts.len() as u64,
+            let skip = |first: i32| ((i64::from(first) + half.start as i64) % SEQUENCES) as i32;
+            Batch {
+                order: self.order + half.start as u64,
                 size: builder.size(),
                 content: Content::Records(builder),
-                marks: marks.next().copied().into_iter().collect(),
                 began: self.began,
                 failures: self.failures,
-                sequence,
-            });
-            true
-        };
-        // This client has built the batch, so it is valid.
-        let _ = Batch::read(&bytes, split);
-        parts
+                sequence: self.sequence.map(skip),
+                marks: self.marks.get(half).unwrap_or_default().to_vec(),
+            }
+        })
     }
 
     fn read(bytes: &[u8], visit: impl FnMut(Record<'_>) -> bool) -> Option<()> {
@@ -169,6 +167,8 @@ pub struct Queue {
     pub partition: i32,
     /// `None` if the metadata names no leader. Nothing is sent then.
     pub leader: Option<NodeId>,
+    /// The topic id and the leader epoch in the metadata that named the leader.
+    pub leader_since: (Uuid, LeaderEpoch),
     /// Whether the partition was added to the current transaction.
     pub is_enlisted: bool,
     /// Batches to send, in order. After a failure, this includes batches that were sent before.
@@ -193,6 +193,7 @@ impl Queue {
             topic,
             partition,
             leader: None,
+            leader_since: (Uuid::ZERO, -1),
             is_enlisted: false,
             waiting: VecDeque::new(),
             open: None,
@@ -360,6 +361,7 @@ mod tests {
         let bytes = batch.bytes(Some((7, 1)), Compression::NONE, false);
         let parsed = record::Batch::parse(&bytes).unwrap();
         assert!(parsed.is_intact() && parsed.header.producer_id == 7);
+        assert_eq!(parsed.header.count as usize, batch.marks.len());
         (batch.marks[0], parsed.header.base_sequence)
     }
 
@@ -410,9 +412,9 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_too_large_is_sent_record_by_record() {
+    fn a_batch_that_is_too_large_is_sent_in_halves() {
         let mut queue = Queue::new("t".into(), 0);
-        for mark in 0..3 {
+        for mark in 0..5 {
             let (open, _) = queue.room_for(1, 1000, Instant::now);
             open.builder.push(1, Some(b"k"), Some(&[mark]), &[(b"h", None)]);
             open.marks.push(mark.into());
@@ -426,6 +428,6 @@ mod tests {
             queue.again(part, Instant::now());
         }
         let parts = std::iter::from_fn(|| take(&mut queue)).map(|mut batch| sent(&mut batch));
-        assert_eq!(parts.collect::<Vec<_>>(), [(0, 0), (1, 1), (2, 2)]);
+        assert_eq!(parts.collect::<Vec<_>>(), [(0, 0), (2, 2)]);
     }
 }

@@ -332,7 +332,7 @@ impl Sender {
                 self.shared.asked.notify_one();
                 return None;
             }
-            // The single records may still fit. This does not count as a failed attempt.
+            // Its halves may fit. This does not count as a failed attempt.
             ErrorCode::MessageTooLarge if batch.marks.len() > 1 => {
                 state.split(index, batch);
                 self.shared.asked.notify_one();

@@ -40,6 +40,17 @@ pub struct ProducerSettings {
 }
 
 impl ProducerSettings {
+    /// Like `new`, for a tool that commits no transactions. Its records would be acknowledged and later aborted.
+    pub fn without_transactions(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, String> {
+        let settings = ProducerSettings::new(bootstrap, given)?;
+        match settings.transactional_id {
+            Some(_) => {
+                Err("This tool does not use transactions. Remove transactional.id from its configuration.".into())
+            }
+            None => Ok(settings),
+        }
+    }
+
     /// Keys that are not set get the defaults of Kafka's producer. An error is one line for the user.
     pub fn new(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, String> {
         let wanted = ClientProperties(given);

@@ -11,7 +11,7 @@ use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::{Instant, fill_by_chance};
-use ottla_base::types::NodeId;
+use ottla_base::types::{NodeId, Uuid};
 use ottla_schema::metadata_response::MetadataResponseTopic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -179,7 +179,7 @@ impl SendState {
         led.filter_map(|queue| queue.due(linger)).min()
     }
 
-    /// Splits a batch that is too large for the broker into single records, and puts them back.
+    /// Splits a batch that is too large for the broker into halves, and puts them back.
     pub fn split(&mut self, index: usize, mut batch: Batch) {
         let Some(queue) = self.queues.get_mut(index) else {
             return;
@@ -262,7 +262,10 @@ impl SendState {
                 self.queues.push(Queue::new(name.clone(), partition.partition_index));
             }
             let queue = topic.queues.get(place).and_then(|index| self.queues.get_mut(*index));
-            if let Some(queue) = queue {
+            // A broker that is cut off from the controllers names old leaders. A new topic of the same name has lower epochs, too.
+            let is_outdated = |(id, epoch)| id != Uuid::ZERO && id == told.topic_id && epoch > partition.leader_epoch;
+            if let Some(queue) = queue.filter(|queue| !is_outdated(queue.leader_since)) {
+                queue.leader_since = (told.topic_id, partition.leader_epoch);
                 queue.set_leader(Some(partition.leader_id).filter(|leader| *leader >= 0), Instant::now());
             }
         }
