@@ -1,11 +1,12 @@
 //! Races leader changes, fetches and the high watermark. Two replicas copy from each other while the controller
 //! switches the leader, and each replica learns of that at a different time. Records acknowledged with `acks=all` must
-//! survive, and both replicas must be identical in the end.
+//! survive, and both replicas must be identical in the end. A second model moves a partition with one replica to another broker.
 
-use crate::scene::{NOW, Scene, follower_reads, led_by};
+use crate::scene::{NOW, Scene, alone, follower_reads, led_by};
 use bytes::Bytes;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec, batches};
+use ottla_decisions::metadata;
 use ottla_disk::log::{LogSettings, Proof};
 use ottla_node::replication::following::{Diverging, Fetched};
 use ottla_node::replication::partition::Partition;
@@ -78,6 +79,40 @@ pub fn run(scene: &Scene) {
     check(&replicas, &acknowledged.lock().expect("nobody panics with it"));
 }
 
+/// Reassigns an only replica that flushes each batch. The new replica takes over as soon as it has the committed records.
+pub fn reassign(scene: &Scene) {
+    let settings = LogSettings {
+        flush_messages: 1,
+        ..LogSettings::default()
+    };
+    let replicas: Replicas = [1, 2].map(|broker| scene.partition(broker, settings.clone()));
+    let [old, new] = &replicas;
+    old.follow_metadata(&alone(1));
+    let acknowledged = Acknowledged::default();
+    let producers = [0, 1, 2].map(|value| {
+        let (replicas, acknowledged) = (replicas.clone(), acknowledged.clone());
+        shuttle::future::spawn(async move { produce(&replicas, value, &acknowledged).await })
+    });
+    while old.log().end_offset() == 0 {
+        shuttle::thread::yield_now();
+    }
+    for replica in &replicas {
+        replica.follow_metadata(&led_by(1, 1));
+    }
+    while new.log().end_offset() < old.log().high_watermark() {
+        fetch(new, old, 2);
+    }
+    new.follow_metadata(&metadata::Partition {
+        leader_epoch: 2,
+        ..alone(2)
+    });
+    old.leave();
+    for producer in producers {
+        shuttle::future::block_on(producer).expect("nobody aborts it");
+    }
+    check_acknowledged(&contents(new), &acknowledged.lock().expect("nobody panics with it"));
+}
+
 /// Waits until both replicas have all records of the last leader.
 fn settle(replicas: &Replicas) {
     let ends = || replicas.each_ref().map(|replica| replica.log().end_offset());
@@ -109,8 +144,11 @@ async fn produce(replicas: &Replicas, value: u8, acknowledged: &Acknowledged) {
             if appended.flush_due {
                 replica.flush(NOW).expect("a log that works");
             }
-            let uncommitted = uncommitted.expect("it has a follower");
-            if replica.committed(uncommitted).await.is_ok() {
+            let is_committed = match uncommitted {
+                Some(uncommitted) => replica.committed(uncommitted).await.is_ok(),
+                None => true,
+            };
+            if is_committed {
                 let mut acknowledged = acknowledged.lock().expect("nobody panics with it");
                 acknowledged.insert(value, appended.first_offset);
             }
@@ -168,11 +206,15 @@ fn bytes_of(records: Option<&Records>) -> Bytes {
 fn check(replicas: &Replicas, acknowledged: &BTreeMap<u8, i64>) {
     let [one, other] = replicas.each_ref().map(|replica| contents(replica));
     assert_eq!(one, other, "both replicas have the same");
+    check_acknowledged(&one, acknowledged);
+}
+
+fn check_acknowledged(records: &BTreeMap<i64, u8>, acknowledged: &BTreeMap<u8, i64>) {
     for (value, offset) in acknowledged {
         assert_eq!(
-            one.get(offset),
+            records.get(offset),
             Some(value),
-            "record {value} was acknowledged at offset {offset}; there are {one:?}"
+            "record {value} was acknowledged at offset {offset}; there are {records:?}"
         );
     }
 }

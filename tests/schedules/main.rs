@@ -49,6 +49,11 @@ const MODELS: &[Model] = &[
         usual: 1_000,
     },
     Model {
+        name: "reassignments",
+        run: elections::reassign,
+        usual: 500,
+    },
+    Model {
         name: "writers",
         run: writers::run,
         usual: 2_000,

@@ -136,6 +136,22 @@ impl Admin {
             .note(format_args!("{partition} moves to {replicas:?}: {moved:?}"));
     }
 
+    /// Reassigns all partitions, and waits until that is done.
+    pub async fn move_all_to(&mut self, replicas: &[i32]) {
+        loop {
+            if let Some(mut partitions) = self.partitions().await {
+                partitions.retain(|(_, partition)| partition.replica_nodes != replicas);
+                if partitions.is_empty() {
+                    return;
+                }
+                let names = partitions.into_iter();
+                let names = names.map(|(topic, partition)| (topic, partition.partition_index));
+                self.assign(names.collect(), replicas).await;
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+
     /// Returns the first error code, or `None` if there was no answer.
     async fn assign(&mut self, partitions: Vec<(String, i32)>, replicas: &[i32]) -> Option<i16> {
         let topics = partitions.into_iter().map(|(topic, index)| ReassignableTopic {

@@ -17,7 +17,7 @@ use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::replicas;
-use crate::stories::{CLUSTER, FULL_STOP, Layout, OUTAGE, Story};
+use crate::stories::{CLUSTER, FULL_STOP, Layout, OUTAGE, RESIZING, Story};
 use crate::tools::Tools;
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
@@ -165,6 +165,7 @@ fn story_of(seed: u64) -> Option<&'static Story> {
     match (Focus::of_this_run(), seed % 10) {
         (Focus::Partitions, 7) => Some(&OUTAGE),
         (Focus::Partitions, 8) => Some(&FULL_STOP),
+        (Focus::Partitions, 6) if seed % 20 == 16 => Some(&RESIZING),
         _ => None,
     }
 }

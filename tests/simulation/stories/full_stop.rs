@@ -61,7 +61,7 @@ async fn full_stop(stage: &Stage) {
     stage.expect_all_to_run().await;
 }
 
-fn shuffled_brokers() -> [HostId; 3] {
+pub(super) fn shuffled_brokers() -> [HostId; 3] {
     let mut left = brokers().to_vec();
     [3, 2, 1].map(|count| left.swap_remove(chance::below(count) as usize))
 }
@@ -116,7 +116,7 @@ async fn die_while_starting(stage: &Stage, broker: HostId) {
 }
 
 /// Producers and a group, and what they have written so far.
-struct Clients<'a> {
+pub(super) struct Clients<'a> {
     stage: &'a Stage,
     partitions: [Partition; 3],
     transactions: Vec<Written>,
@@ -124,7 +124,7 @@ struct Clients<'a> {
 }
 
 impl Clients<'_> {
-    fn new(stage: &Stage) -> Clients<'_> {
+    pub(super) fn new(stage: &Stage) -> Clients<'_> {
         Clients {
             stage,
             partitions: [&NUMBERS, &LATEST, &LONG].map(|topic| topic.partition(0)),
@@ -133,7 +133,7 @@ impl Clients<'_> {
         }
     }
 
-    async fn work(&mut self) {
+    pub(super) async fn work(&mut self) {
         let (stage, count) = (self.stage, self.transactions.len() + 4);
         let (name, history) = ("t".into(), stage.history.clone());
         let producer = Transactional { name, history };
@@ -152,7 +152,7 @@ impl Clients<'_> {
         sleep(Duration::from_secs(3)).await;
     }
 
-    async fn judge(&self) {
+    pub(super) async fn judge(&self) {
         let history = &self.stage.history;
         for partition in self.partitions {
             self.stage.judge(partition).await;

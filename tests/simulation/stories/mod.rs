@@ -5,13 +5,16 @@ mod controllers;
 mod coordinators;
 mod full_stop;
 mod holes;
+mod idle_disks;
 mod late_requests;
+mod only_replicas;
 mod outage;
 mod outdated_configs;
 mod partitions;
 mod tools;
 
 pub use full_stop::FULL_STOP;
+pub use only_replicas::RESIZING;
 pub use outage::OUTAGE;
 
 use crate::admins::Admin;
@@ -78,12 +81,13 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
     [
         partitions::ALL,
         holes::ALL,
+        idle_disks::ALL,
         late_requests::ALL,
         outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,
         tools::ALL,
-        &[OUTAGE, FULL_STOP],
+        &[OUTAGE, FULL_STOP, RESIZING],
     ]
     .into_iter()
     .flatten()

@@ -6,6 +6,8 @@
 pub enum Rule {
     /// A record is committed only when all in-sync replicas have it.
     WaitForReplicas,
+    /// A batch that an only replica has to flush is acknowledged once it is committed, because the partition may move meanwhile.
+    CommitAfterFlush,
     /// A restarted broker may have lost records. It counts as in sync only after it has shown that it has all of them
     /// (KIP-903).
     CheckBrokerEpochs,
@@ -27,6 +29,8 @@ pub enum Rule {
     CopyDoubtful,
     /// So does the copy of a move between log dirs if it takes the place of a lost log.
     DoubtOrphans,
+    /// A disk that dies while nothing is written to it is noticed, so that its replicas leave the ISR.
+    ProbeIdleDisks,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.

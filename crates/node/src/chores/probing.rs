@@ -7,6 +7,7 @@ use crate::chores::housekeeping::tell_failed;
 use crate::replication::hosting::Hosting;
 use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::spawn_blocking;
 use ottla_disk::log::{Dir, FailedDir};
 use std::sync::Arc;
@@ -28,9 +29,13 @@ pub async fn run(
             () = sleep(pause) => {}
             _ = stop.wait_for(|stopping| *stopping) => return,
         }
-        if dir.is_online() && has_replicated_partition(&hosting, &dir) {
+        if holds(Rule::ProbeIdleDisks) && dir.is_online() && has_replicated_partition(&hosting, &dir) {
             let (dirs, dir) = (hosting.dirs.clone(), dir.clone());
-            let broken = spawn_blocking(move || dirs.probe(&dir)).await.unwrap_or_default();
+            // The broker hands over its partitions only after this task has ended, so that must not wait for a disk that hangs.
+            let broken = tokio::select! {
+                broken = spawn_blocking(move || dirs.probe(&dir)) => broken.unwrap_or_default(),
+                _ = stop.wait_for(|stopping| *stopping) => return,
+            };
             tell_failed(&hosting, Vec::from_iter(broken), &failed).await;
         }
     }

@@ -427,12 +427,14 @@ impl Partition {
         Ok(uncommitted)
     }
 
-    /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to
-    /// wait for.
+    /// Makes the batch visible to consumers if it is committed. Returns what the caller has to wait for, if the
+    /// partition has other replicas or the batch has to be flushed.
     fn appended(&self, held: RwLockReadGuard<'_, Held>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
         let committed = !appended.flush_due && self.commit(&held, appended.last_offset + 1);
-        let uncommitted = held.uncommitted(appended.last_offset + 1);
+        // During the flush, a reassignment may add a replica that takes over without this batch.
+        let must_wait = held.leader.is_some() || (appended.flush_due && holds(Rule::CommitAfterFlush));
+        let uncommitted = must_wait.then(|| held.uncommitted(appended.last_offset + 1));
         drop(held);
         if committed {
             self.waiters.wake();

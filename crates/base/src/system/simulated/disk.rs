@@ -1,4 +1,4 @@
-//! Simulated disk faults: unflushed data is lost in a power failure, and the disk may be full.
+//! Simulated disk faults: unflushed data is lost in a power failure, and the disk may be full or dead.
 //!
 //! The files are real ones. A flush (`sync_data`, `sync_all`) stores the current content of a file, or the names in a
 //! directory. After a power failure, each difference to the stored state may be kept or lost independently. This
@@ -18,7 +18,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread::panicking;
 
@@ -27,6 +27,7 @@ static DISKS: Mutex<Disks> = Mutex::new(Disks {
     folders: BTreeMap::new(),
     full: BTreeSet::new(),
     short_of_files: BTreeSet::new(),
+    dead: Vec::new(),
     losses: BTreeMap::new(),
     remounts: BTreeMap::new(),
 });
@@ -44,6 +45,8 @@ struct Disks {
     full: BTreeSet<HostId>,
     /// Hosts on which some files cannot be opened.
     short_of_files: BTreeSet<HostId>,
+    /// Folders in which every flush fails.
+    dead: Vec<PathBuf>,
     /// How often the power of each host has failed.
     losses: BTreeMap<HostId, u64>,
     /// How often the disk that is mounted at each folder has lost its unflushed data by itself.
@@ -121,6 +124,10 @@ pub fn sync_data(file: &File) -> io::Result<()> {
     // Open the file again, because it may be open only for writing. This link works even if the file was renamed or
     // removed.
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let is_within = |dir: &PathBuf| std::fs::read_link(&path).is_ok_and(|name| name.starts_with(dir));
+    if DISKS.lock().dead.iter().any(is_within) {
+        return Err(rustix::io::Errno::IO.into());
+    }
     if about.is_dir() {
         let names = names_in(Path::new(&path))?;
         DISKS.lock().folders.insert(about.ino(), names);
@@ -147,6 +154,17 @@ fn names_in(folder: &Path) -> io::Result<Names> {
         names.insert(entry.file_name(), found);
     }
     Ok(names)
+}
+
+/// Lets the disk of a folder die. The page cache hides that from everything but flushes.
+pub fn let_die(dir: &Path) -> io::Result<()> {
+    DISKS.lock().dead.push(dir.canonicalize()?);
+    Ok(())
+}
+
+/// Lets flushes succeed again on all disks that have died.
+pub fn revive_all() {
+    DISKS.lock().dead.clear();
 }
 
 /// Makes the disk of a host full, or frees it again.
