@@ -97,6 +97,31 @@ pub(crate) fn suits_java(lz4_frame: &[u8]) -> bool {
     flags & CHECKED == 0b0110_0000
 }
 
+/// Whether an LZ4 frame has data after an empty block. Java clients take such a block for the end, and get no further.
+pub(crate) fn has_data_after_empty_block(lz4_frame: &[u8]) -> bool {
+    const HAS_CONTENT_SIZE: u8 = 1 << 3;
+    const HAS_BLOCK_CHECKSUMS: u8 = 1 << 4;
+    const IS_UNCOMPRESSED: u32 = 1 << 31;
+    let flags = lz4_frame.get(4).copied().unwrap_or_default();
+    let header = if flags & HAS_CONTENT_SIZE == 0 { 7 } else { 15 };
+    let checksum = if flags & HAS_BLOCK_CHECKSUMS == 0 { 0 } else { 4 };
+    let (mut blocks, mut was_empty) = (lz4_frame.get(header..).unwrap_or_default(), false);
+    while let Some((size, rest)) = blocks.split_first_chunk::<4>()
+        && let size @ 1.. = u32::from_le_bytes(*size)
+    {
+        // A compressed block of one byte has no data either.
+        let is_empty = size == IS_UNCOMPRESSED || size == 1;
+        if was_empty && !is_empty {
+            return true;
+        }
+        was_empty = is_empty;
+        blocks = rest
+            .get((size & !IS_UNCOMPRESSED) as usize + checksum..)
+            .unwrap_or_default();
+    }
+    false
+}
+
 /// Decompresses into memory, but never more than `limit` bytes.
 pub fn decompress(codec: Codec, bytes: &[u8], limit: usize) -> io::Result<Vec<u8>> {
     let mut out = Vec::new();
@@ -492,6 +517,18 @@ mod tests {
             encoder.write_all(&[7; 200_000]).unwrap();
             assert_eq!(suits_java(&encoder.finish().0), suits);
         }
+    }
+
+    #[test]
+    fn an_empty_lz4_block_is_allowed_only_at_the_end() {
+        let (header, end) = (&[4, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82][..], &[0; 4][..]);
+        let data = &[2, 0, 0, 0x80, 7, 7][..];
+        for empty in [&[0, 0, 0, 0x80][..], &[1, 0, 0, 0, 0]] {
+            assert!(has_data_after_empty_block(&[header, data, empty, data, end].concat()));
+            assert!(!has_data_after_empty_block(&[header, data, data, empty, end].concat()));
+        }
+        let usual = compress(Compression::of(Codec::Lz4), &[7; 200_000]).unwrap();
+        assert!(!has_data_after_empty_block(&usual));
     }
 
     #[test]

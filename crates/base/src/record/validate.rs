@@ -394,6 +394,9 @@ impl Check<'_> {
         if source == Codec::Lz4 && !compress::suits_java(self.batch.body) {
             return Some(Err(self.fault(RecordFault::Decompression)));
         }
+        if source == Codec::Lz4 && compress::has_data_after_empty_block(self.batch.body) {
+            return Some(Err(self.fault(RecordFault::Malformed)));
+        }
         let plain = match compress::decompressor(source, self.batch.body).map_err(failed) {
             Ok(plain) => plain,
             Err(rejection) => return Some(Err(rejection)),
