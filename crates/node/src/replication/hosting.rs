@@ -779,10 +779,17 @@ impl Maker {
         let made = self
             .dirs
             .get_or_create(name, plan.topic_id, plan.choice, settings, self.clock.now());
+        let made = made.and_then(|log| match self.dirs.hosted(name.0, name.1) {
+            Some(hosted) => Ok((log, hosted.dir.id())),
+            None => Err(Rejection::new(
+                ErrorCode::KafkaStorageError,
+                "its log dir has just failed",
+            )),
+        });
         // A coordinator asks for its log only when it is elected, so another replica has to take over.
         let can_wait = plan.known.leader != self.brokers.own || !topics::is_internal(&plan.topic);
-        let log = match made {
-            Ok(log) => log,
+        let (log, directory) = match made {
+            Ok(made) => made,
             Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable && can_wait => {
                 return Err(NotMade::ForNow);
             }
@@ -798,7 +805,6 @@ impl Maker {
         log.set_settings(plan.settings.clone());
         let partition = Partition::new(plan.topic.clone(), plan.topic_id, plan.index, log, self.brokers.clone());
         partition.follow_metadata(&plan.known);
-        let directory = self.dirs.hosted(name.0, name.1).and_then(|hosted| hosted.dir.id());
         if let Some(directory) = directory.filter(|directory| plan.choice != Choice::Dir(*directory)) {
             self.brokers.placements.place((plan.topic_id, plan.index), directory);
         }
