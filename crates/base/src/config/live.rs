@@ -241,7 +241,9 @@ pub(super) fn type_error(name: &str, text: &str) -> Option<ConfigError> {
 /// the file.
 fn overlay(given: &mut Properties, values: &Properties) {
     for (name, text) in values {
-        for synonym in synonyms(name) {
+        // This one is only a default for `log.flush.interval.ms`. Without it, no log would be flushed by time.
+        let has_own_use = |synonym: &&&str| **synonym == "log.flush.scheduler.interval.ms";
+        for synonym in synonyms(name).iter().filter(|synonym| !has_own_use(synonym)) {
             given.remove(*synonym);
         }
         given.insert(name.clone(), text.clone());
@@ -301,6 +303,13 @@ mod tests {
         assert_eq!((current.message_max_bytes(), current.background_threads()), (3, 5));
         let back = update.config.with(&Properties::new(), &Properties::new());
         assert_eq!(back.config.current().message_max_bytes(), 1);
+    }
+
+    #[test]
+    fn a_dynamic_flush_interval_does_not_stop_the_flush_scheduler() {
+        let live = live(&[("log.flush.scheduler.interval.ms", "500")]);
+        let update = live.with(&properties(&[("log.flush.interval.ms", "200")]), &Properties::new());
+        assert_eq!(update.config.current().log_flush_scheduler_interval_ms(), 500);
     }
 
     #[test]
