@@ -6,8 +6,8 @@
 pub enum Rule {
     /// A record is committed only when all in-sync replicas have it.
     WaitForReplicas,
-    /// A batch that an only replica has to flush is acknowledged once it is committed, because the partition may move meanwhile.
-    CommitAfterFlush,
+    /// A follower that is added to an only replica needs all its records, even those that still wait for their flush.
+    CommitUnflushed,
     /// A restarted broker may have lost records. It counts as in sync only after it has shown that it has all of them
     /// (KIP-903).
     CheckBrokerEpochs,

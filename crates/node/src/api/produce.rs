@@ -251,15 +251,19 @@ async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut P
     // The semaphore is never closed.
     let _turn = FLUSHING.acquire().await;
     let flushed = spawn_blocking(move || -> Vec<_> {
-        let flushed = to_flush.iter().map(|appended| appended.partition.flush(now));
-        flushed.collect()
+        let flush = |partition: &Partition| match partition.flush(now) {
+            // With `acks=1`, nothing else would tell the client that the new leader may lack its batch.
+            Ok(()) if !partition.role().leads => Err(ErrorCode::NotLeaderOrFollower),
+            // The log itself reports the failure and goes offline, so it is not logged here.
+            flushed => flushed.or(Err(ErrorCode::KafkaStorageError)),
+        };
+        to_flush.iter().map(|appended| flush(&appended.partition)).collect()
     });
     let mut flushed = flushed.await.unwrap_or_default().into_iter();
     for place in places {
-        let answer = answer_at(response, place);
-        // The log itself reports the failure and goes offline, so it is not logged here.
-        if let (Some(answer), None | Some(Err(_))) = (answer, flushed.next()) {
-            *answer = encode(answer.index, Err(ErrorCode::KafkaStorageError.into()));
+        let result = flushed.next().unwrap_or(Err(ErrorCode::KafkaStorageError));
+        if let (Some(answer), Err(code)) = (answer_at(response, place), result) {
+            *answer = encode(answer.index, Err(code.into()));
         }
     }
 }

@@ -19,10 +19,10 @@ pub struct Uncommitted {
 }
 
 impl Held {
-    /// The wait for records that end at `end`.
-    pub(super) fn uncommitted(&self, end: Offset) -> Uncommitted {
+    /// The wait for records that end at `end`. Returns `None` if the partition has no other replicas.
+    pub(super) fn uncommitted(&self, end: Offset) -> Option<Uncommitted> {
         let leads_since = self.leads_since;
-        Uncommitted { end, leads_since }
+        self.leader.is_some().then_some(Uncommitted { end, leads_since })
     }
 }
 
@@ -256,7 +256,7 @@ impl Partition {
     pub(crate) fn uncommitted_end(&self) -> Option<Uncommitted> {
         let held = self.held();
         let end = held.log.end_offset();
-        (held.leader.is_some() && held.log.high_watermark() < end).then(|| held.uncommitted(end))
+        held.uncommitted(end).filter(|_| held.log.high_watermark() < end)
     }
 
     /// Whether the records are committed. Returns an error if they can no longer be.

@@ -258,6 +258,7 @@ impl Partition {
         held.directory = known
             .directory_of(self.brokers.own)
             .filter(|_| known.replicas.len() > 1);
+        let high_watermark = held.log.high_watermark();
         held.leader = match held.leader.take() {
             _ if !is_elected || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {
@@ -265,8 +266,11 @@ impl Partition {
                 Some(leader)
             }
             _ => {
-                // This broker has led the partition as its only replica, so only records that wait for a flush are not
-                // committed yet.
+                // An only replica acknowledges records once they are flushed. Those that still wait for that are committed
+                // now, so that no follower joins the ISR and takes over without them.
+                if !is_new && role.leads && holds(Rule::CommitUnflushed) {
+                    held.log.advance_high_watermark(held.log.end_offset());
+                }
                 let begins = if is_new {
                     held.log.end_offset()
                 } else {
@@ -275,10 +279,11 @@ impl Partition {
                 Some(Mutex::new(Leader::begin(self.brokers.own, known, begins, now)))
             }
         };
-        let committed = match &held.leader {
+        match &held.leader {
             Some(leader) => self.advance(&held, &leader.lock()),
             None => is_new && role.leads && self.commit(&held, held.log.end_offset()),
         };
+        let committed = held.log.high_watermark() > high_watermark;
         drop(held);
         if is_new {
             self.wake_all();
@@ -427,14 +432,12 @@ impl Partition {
         Ok(uncommitted)
     }
 
-    /// Makes the batch visible to consumers if it is committed. Returns what the caller has to wait for, if the
-    /// partition has other replicas or the batch has to be flushed.
+    /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to
+    /// wait for.
     fn appended(&self, held: RwLockReadGuard<'_, Held>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
         let committed = !appended.flush_due && self.commit(&held, appended.last_offset + 1);
-        // During the flush, a reassignment may add a replica that takes over without this batch.
-        let must_wait = held.leader.is_some() || (appended.flush_due && holds(Rule::CommitAfterFlush));
-        let uncommitted = must_wait.then(|| held.uncommitted(appended.last_offset + 1));
+        let uncommitted = held.uncommitted(appended.last_offset + 1);
         drop(held);
         if committed {
             self.waiters.wake();
