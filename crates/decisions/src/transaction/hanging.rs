@@ -63,6 +63,8 @@ pub struct Endings {
     since: ProducerEpoch,
     /// When the outcome of the latest transaction was decided.
     decided: Timestamp,
+    /// When all markers of the latest complete transaction had been written.
+    completed: Timestamp,
     /// The latest time from which the clock was set back during these transactions.
     set_back_from: Option<Timestamp>,
     /// The endings in each partition, oldest first.
@@ -85,11 +87,13 @@ struct Ending {
     started: Timestamp,
     /// When the outcome of the last one was decided.
     decided: Timestamp,
+    /// When the markers of the producer's transaction before the last one had been written.
+    previous_completed: Timestamp,
 }
 
 impl Ending {
     /// Reads the record with which the outcome of a transaction was decided.
-    fn new(transaction: &Transaction) -> Ending {
+    fn new(transaction: &Transaction, previous_completed: Timestamp) -> Ending {
         let commit = transaction.state == TransactionStatus::PrepareCommit;
         let has_own_epoch = transaction.version >= OWN_EPOCHS;
         let decided = i32::from(transaction.producer.epoch);
@@ -107,6 +111,7 @@ impl Ending {
             first_times: transaction.started.saturating_sub(LARGEST_SKEW_MS)..=transaction.updated,
             started: transaction.started,
             decided: transaction.updated,
+            previous_completed,
         }
     }
 
@@ -116,6 +121,7 @@ impl Ending {
         if is_same {
             self.epochs = *self.epochs.start()..=*next.epochs.end();
             (self.started, self.decided) = (next.started, next.decided);
+            self.previous_completed = next.previous_completed;
         }
         is_same
     }
@@ -127,26 +133,31 @@ impl Endings {
         Endings {
             since: epoch,
             decided: NO_TIMESTAMP,
+            completed: NO_TIMESTAMP,
             set_back_from: None,
             partitions: HashMap::new(),
             is_outdated: false,
         }
     }
 
-    /// Call this if the producer goes on after the log was loaded. Only the endings of transactions with their own epoch stay,
-    /// because later transactions cannot be confused with them.
+    /// Call this if the producer goes on after the log was loaded. Endings stay only for partitions in which each transaction
+    /// had its own epoch, because later transactions cannot be confused with them.
     pub(in crate::transaction) fn outdate(&mut self) {
         if !std::mem::replace(&mut self.is_outdated, true) {
-            self.partitions.retain(|_, endings| {
-                endings.retain(|ending| ending.marker_epoch.is_none());
-                !endings.is_empty()
-            });
+            let has_own_epoch = |ending: &Ending| ending.marker_epoch.is_none();
+            self.partitions.retain(|_, endings| endings.iter().all(has_own_epoch));
         }
     }
 
     /// Call this for each record but the first. A replica that was away during a compaction has a gap in its log, in which
     /// transactions may have been committed.
-    pub(in crate::transaction) fn look_for_gap(&mut self, before: &Transaction, next: &Transaction) {
+    pub(in crate::transaction) fn follow(&mut self, before: &Transaction, next: &Transaction) {
+        if matches!(
+            before.state,
+            TransactionStatus::CompleteCommit | TransactionStatus::CompleteAbort
+        ) {
+            self.completed = before.updated;
+        }
         let steps = i32::from(next.producer.epoch) - i32::from(before.producer.epoch);
         let is_gap = match next.state {
             TransactionStatus::Ongoing => steps > 0,
@@ -167,7 +178,7 @@ impl Endings {
 
     /// Stores the outcome of a transaction from its PrepareCommit or PrepareAbort record.
     pub(in crate::transaction) fn remember(&mut self, transaction: &Transaction) {
-        let next = Ending::new(transaction);
+        let next = Ending::new(transaction, self.completed);
         let before = self.decided.max(transaction.started);
         if transaction.started.min(transaction.updated) < before {
             self.set_back_from = self.set_back_from.max(Some(before));
@@ -228,21 +239,33 @@ impl Endings {
                 // If a transaction began and ended in the marker's millisecond, the marker may be that of the one before it.
                 if let Some(ending) = latest_first.clone().nth(later.len())
                     && [ending.started, ending.decided] == [last_marker; 2]
-                    && later.last().is_none_or(|next| next.commit != ending.commit)
+                    && later
+                        .last()
+                        .is_none_or(|next| next.commit != ending.commit && ending.previous_completed >= last_marker)
                 {
                     return Some(Fate::Unclear);
                 }
-                let is_kept = |ending: &&&Ending| ending.decided >= unended.markers_kept_since;
-                match later.iter().rfind(is_kept) {
-                    None if may_be_current && !later.is_empty() => return Some(Fate::Unclear),
-                    kept => kept.or(later.last()).copied(),
+                // Compaction may have removed the marker of the first one. Then the open transaction is a later one.
+                let may_be_removed = |first: &&Ending| first.decided < unended.markers_kept_since;
+                if later.last().is_some_and(may_be_removed) && (may_be_current || later.len() > 1) {
+                    return Some(Fate::Unclear);
                 }
+                later.last().copied()
             }
         };
+        // The partition may have lost whole transactions before the open one.
         let is_older = |ending: &Ending| shares_epoch && unended.has_broker_time && ending.decided < unended.began;
+        let ending = match ending {
+            Some(ending) if is_older(ending) => {
+                let mut possible = endings.iter().filter(is_possible);
+                let Some(newer) = possible.find(|ending| !is_older(ending)) else {
+                    return Some(Fate::Unclear);
+                };
+                Some(newer)
+            }
+            ending => ending,
+        };
         Some(match ending {
-            // The partition may have lost that whole transaction, and the coordinator the open one.
-            Some(ending) if ending.commit && is_older(ending) => Fate::Unclear,
             Some(ending) => Fate::Ended {
                 commit: ending.commit,
                 epoch: ending.marker_epoch.unwrap_or(epoch.saturating_add(1)),
@@ -619,6 +642,63 @@ mod tests {
         }
         driver.reload();
         assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+    }
+
+    /// Ends one transaction for each outcome in partition 0, ten milliseconds apart. Returns their times.
+    fn end_in_turn<const N: usize>(driver: &mut Driver, producer: Producer, commits: [bool; N]) -> [Timestamp; N] {
+        let times = commits.map(|commit| {
+            driver.world.now += 10;
+            driver.add("x", producer, &[0], SHARED_EPOCH);
+            driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+            driver.settle();
+            driver.world.now
+        });
+        driver.reload();
+        times
+    }
+
+    #[test]
+    fn a_quick_transaction_after_a_pause_has_written_the_marker_of_its_millisecond() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        let [aborted, _] = end_in_turn(&mut driver, producer, [false, true]);
+        let committed = Fate::Ended { commit: true, epoch: 0 };
+        assert_eq!(fate(&mut driver, producer, 0, Some(aborted)), committed);
+    }
+
+    #[test]
+    fn a_marker_that_compaction_may_have_removed_does_not_give_a_transaction_the_next_outcome() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        let [_, committed, aborted] = end_in_turn(&mut driver, producer, [false, true, false]);
+        let unended = Unended {
+            last_marker: Some(committed - 1),
+            markers_kept_since: aborted,
+            ..without_marker(producer, committed)
+        };
+        assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+    }
+
+    #[test]
+    fn offsets_do_not_get_the_outcome_of_an_older_transaction_that_their_partition_has_lost() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        let [aborted, committed] = end_in_turn(&mut driver, producer, [false, true]);
+        let unended = Unended {
+            last_marker: Some(aborted - 1),
+            has_broker_time: true,
+            ..without_marker(producer, committed)
+        };
+        assert_eq!(ask(&mut driver, unended), Fate::Ended { commit: true, epoch: 0 });
+    }
+
+    #[test]
+    fn a_commit_is_not_taken_for_a_later_abort_by_the_coordinator() {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        driver.world.image = with_transaction_version(OWN_EPOCHS);
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.sleep(3_600_000);
+        driver.settle();
+        driver.reload();
+        driver.begin("x", None).unwrap();
+        assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
     }
 
     #[test]

@@ -212,7 +212,7 @@ impl Machine for Transactions {
             let Producer { id, epoch } = transaction.producer;
             let endings = self.endings.entry(id).or_insert_with(|| Endings::since(epoch));
             if let Some(before) = self.known.get(&record.transactional_id) {
-                endings.look_for_gap(before, transaction);
+                endings.follow(before, transaction);
             }
             if transaction.state.is_prepared() {
                 endings.remember(transaction);

@@ -48,7 +48,7 @@ pub struct Hanging {
 /// Result of a check of one open transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
-    /// The transaction has ended, or the check has ended it.
+    /// The transaction has ended, the check has ended it, or nobody can tell its outcome.
     Over,
     /// Its coordinator or another broker will end it, or it is about to be aborted.
     Pending,
@@ -69,8 +69,6 @@ struct Open {
     may_lack_marker: bool,
     /// Its producer, if no coordinator knows the transaction. That producer may still be running.
     abandoned_by: Option<Producer>,
-    /// Whether its coordinator has known the transaction, but not its outcome. It may be committed, so it is never abandoned.
-    was_unclear: bool,
     /// The result of `last_marker_in`.
     last_marker: OnceLock<Option<Timestamp>>,
 }
@@ -190,7 +188,7 @@ impl Hanging {
         }
     }
 
-    /// Checks each transaction once. Those that have ended leave `open`.
+    /// Checks each transaction once. Those that need no further check leave `open`.
     async fn look_at_all(&self, open: &mut Vec<Open>) -> Waiting {
         let mut waiting = Waiting::new();
         for mut transaction in std::mem::take(open) {
@@ -269,7 +267,8 @@ impl Hanging {
             last_marker: has_one_clock
                 .then(|| producer.last_marker.or_else(|| open.last_marker_in(&log)))
                 .flatten(),
-            markers_kept_since: if settings.batches.compacted {
+            // If the log has no gap since the previous marker, compaction has removed none.
+            markers_kept_since: if settings.batches.compacted && open.last_marker_in(&log).is_none() {
                 self.clock.now().saturating_sub(settings.delete_retention_ms)
             } else {
                 Timestamp::MIN
@@ -288,15 +287,13 @@ impl Hanging {
             Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
             Ok(Fate::Unknown) if self.unchanged(open).is_none() => Look::Over,
-            Ok(Fate::Unknown) if !open.was_unclear => {
+            Ok(Fate::Unknown) => {
                 open.abandoned_by = Some(unended.producer);
                 Look::Pending
             }
-            Ok(Fate::Unclear) => {
-                open.was_unclear = true;
-                Look::Pending
-            }
-            Ok(Fate::Pending | Fate::Unknown) | Err(_) => Look::Pending,
+            // It stays open. If the coordinator were asked again, it would know even less, and might take it for lost.
+            Ok(Fate::Unclear) => Look::Over,
+            Ok(Fate::Pending) | Err(_) => Look::Pending,
         }
     }
 
@@ -358,7 +355,6 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
             abandoned_by: None,
-            was_unclear: false,
             last_marker: OnceLock::new(),
         });
     open.collect()
