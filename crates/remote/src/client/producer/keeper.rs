@@ -74,12 +74,9 @@ pub(super) async fn expire(shared: Arc<Shared>) {
 
 /// Updates the metadata of all topics that the producer has used. After a failure the old metadata stays.
 async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()>) {
-    let topics = {
+    let (topics, was_stale) = {
         let mut state = shared.state.lock();
-        if std::mem::take(&mut state.stale) {
-            client.prefer_another_broker();
-        }
-        state.topics.keys().cloned().collect()
+        (state.topics.keys().cloned().collect(), std::mem::take(&mut state.stale))
     };
     let told = client.metadata("metadata", Some(topics), true).await;
     let mut state = shared.state.lock();
@@ -92,8 +89,12 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
         }
         Err(_) => return,
     };
+    let mut has_news = false;
     for topic in &told.topics {
-        state.learn(topic);
+        has_news |= state.learn(topic);
+    }
+    if was_stale && !has_news {
+        client.prefer_another_broker();
     }
     for (broker, address) in client.known() {
         state.addresses.insert(*broker, address.clone());

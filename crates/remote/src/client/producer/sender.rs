@@ -343,6 +343,10 @@ impl Sender {
                 // Otherwise each timeout would use up a retry of all batches behind this one.
                 queue.may_pipeline = false;
                 queue.again(batch, Instant::now() + settings.retry_backoff);
+                // Further attempts would be wasted while the request for metadata takes long.
+                if code == ErrorCode::NotLeaderOrFollower && queue.leader == Some(self.broker) {
+                    queue.leader = None;
+                }
                 state.stale = true;
                 self.shared.asked.notify_one();
                 return None;

@@ -232,29 +232,29 @@ impl SendState {
         self.wake_senders();
     }
 
-    /// Updates a topic from its metadata.
-    /// New partitions get their queues.
-    pub fn learn(&mut self, told: &MetadataResponseTopic) {
+    /// Updates a topic from its metadata. New partitions get their queues. Returns whether a leader epoch is new.
+    pub fn learn(&mut self, told: &MetadataResponseTopic) -> bool {
         let name = told.name.clone().unwrap_or_default();
         let Some(topic) = self.topics.get_mut(&name) else {
-            return;
+            return false;
         };
         match ErrorCode::from_code(told.error_code) {
             ErrorCode::None => {}
             // The topic may be created automatically, so wait for it.
-            ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable => return,
+            ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable => return false,
             ErrorCode::InvalidTopicException => {
                 let message = format!("Invalid topics: [{name}]");
                 topic.failure = Some(Failure::new(ErrorCode::InvalidTopicException, message));
-                return;
+                return false;
             }
             code => {
                 topic.failure = Some(Failure::new(code, code.text()));
-                return;
+                return false;
             }
         }
         let mut partitions: Vec<_> = told.partitions.iter().collect();
         partitions.sort_by_key(|partition| partition.partition_index);
+        let mut has_news = false;
         for partition in partitions {
             let place = usize::try_from(partition.partition_index).unwrap_or(usize::MAX);
             if place == topic.queues.len() {
@@ -262,13 +262,18 @@ impl SendState {
                 self.queues.push(Queue::new(name.clone(), partition.partition_index));
             }
             let queue = topic.queues.get(place).and_then(|index| self.queues.get_mut(*index));
+            let Some(queue) = queue else { continue };
             // A broker that is cut off from the controllers names old leaders. A new topic of the same name has lower epochs, too.
-            let is_outdated = |(id, epoch)| id != Uuid::ZERO && id == told.topic_id && epoch > partition.leader_epoch;
-            if let Some(queue) = queue.filter(|queue| !is_outdated(queue.leader_since)) {
-                queue.leader_since = (told.topic_id, partition.leader_epoch);
-                queue.set_leader(Some(partition.leader_id).filter(|leader| *leader >= 0), Instant::now());
+            let (id, epoch) = queue.leader_since;
+            if id != Uuid::ZERO && id == told.topic_id && epoch > partition.leader_epoch {
+                self.stale |= queue.leader.is_none();
+                continue;
             }
+            queue.leader_since = (told.topic_id, partition.leader_epoch);
+            has_news |= queue.leader_since != (id, epoch);
+            queue.set_leader(Some(partition.leader_id).filter(|leader| *leader >= 0), Instant::now());
         }
+        has_news
     }
 }
 
