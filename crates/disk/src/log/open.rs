@@ -247,8 +247,9 @@ impl Opening<'_> {
         let first_epoch = epochs.first().map(|first| first.start);
         if stored > claimed {
             // The stored offset may be too high if Kafka has worked here, or if old files were restored. It counts alone only if
-            // a power failure has taken the epochs.
-            let counts_alone = self.how.lost_power() && self.how.is_own;
+            // a power failure has taken the epochs, or if the first segment begins there.
+            let begins_there = inventory.segments.keys().next() == Some(&stored);
+            let counts_alone = (self.how.lost_power() || begins_there) && self.how.is_own;
             let confirmed = first_epoch.or(counts_alone.then_some(stored)).unwrap_or(0);
             self.how.log_start = stored.min(confirmed).max(claimed);
         } else if self.how.extent_at_stop.is_some() && first_epoch.is_some_and(|start| start < claimed) {
