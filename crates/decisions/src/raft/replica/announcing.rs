@@ -92,7 +92,9 @@ impl Replica {
                 (&begin.cluster_id, begin.voter_id, named, epoch)
             }
             Request::Vote(vote) => {
-                let named = only_partition!(vote).map(|claim| (claim.replica_id, claim.voter_directory_id));
+                // A voter that was removed while it was away still asks the voters of its time.
+                let claim = only_partition!(vote).filter(|claim| claim.replica_epoch >= self.election.epoch);
+                let named = claim.map(|claim| (claim.replica_id, claim.voter_directory_id));
                 (&vote.cluster_id, vote.voter_id, named, None)
             }
             _ => return Ok(()),

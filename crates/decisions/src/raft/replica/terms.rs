@@ -265,7 +265,7 @@ impl Fatal {
                 "That controller has probably lost records. Give it a copy of this log, or give up the records here"
             }
             Fatal::SecondCluster { .. } => {
-                "Empty the log dirs of this node, and format them with --no-initial-controllers"
+                "Move the files in the log dirs of this node aside, and format the dirs with --no-initial-controllers"
             }
         }
     }

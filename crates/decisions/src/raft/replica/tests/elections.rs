@@ -50,6 +50,24 @@ fn the_only_voter_ends_if_another_leader_knows_it_with_another_disk_or_has_a_lat
 }
 
 #[test]
+fn a_candidate_of_an_old_epoch_does_not_end_the_only_voter() {
+    for (epoch, is_fatal) in [(0, false), (7, true)] {
+        let mut settings = settings(0, &[0]);
+        settings.auto_join = true;
+        let mut node = Node::start(settings, disk_with(&[]));
+        let request = vote_with(1, epoch, (0, 0), |vote| {
+            vote.topics[0].partitions[0].voter_directory_id = Uuid([99; 16]);
+        });
+        let event = Event::Request {
+            ticket: Ticket(1),
+            listener: LISTENER.into(),
+            request,
+        };
+        assert_eq!(node.replica.step(node.time(), event).is_err(), is_fatal);
+    }
+}
+
+#[test]
 fn a_restart_keeps_the_epoch_but_never_the_lead() {
     for (case, node, role, epoch) in [
         ("follower", Node::with_log(&[]).following(1, 4), RoleName::Follower, 4),
