@@ -332,6 +332,11 @@ impl Sender {
                 self.shared.asked.notify_one();
                 return None;
             }
+            // A transaction keeps its epoch, but an earlier batch that is sent again fills the gap.
+            ErrorCode::OutOfOrderSequenceNumber if !queue.is_first(&batch) => {
+                queue.again(batch, Instant::now());
+                return None;
+            }
             // Its halves may fit. This does not count as a failed attempt.
             ErrorCode::MessageTooLarge if batch.marks.len() > 1 => {
                 state.split(index, batch);

@@ -254,6 +254,12 @@ impl SendState {
         }
         let mut partitions: Vec<_> = told.partitions.iter().collect();
         partitions.sort_by_key(|partition| partition.partition_index);
+        // A topic that was created again may have fewer partitions.
+        let first = topic.queues.first().and_then(|index| self.queues.get(*index));
+        if first.is_some_and(|queue| queue.leader_since.0 != told.topic_id) && partitions.len() < topic.queues.len() {
+            topic.queues.truncate(partitions.len());
+            topic.sticky = None;
+        }
         let mut has_news = false;
         for partition in partitions {
             let place = usize::try_from(partition.partition_index).unwrap_or(usize::MAX);
