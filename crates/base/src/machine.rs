@@ -67,6 +67,9 @@ pub trait Machine: Sized + Send + 'static {
     /// The producer's transaction has ended in this partition.
     fn transaction_ended(&mut self, _: ProducerId, _committed: bool) {}
 
+    /// Called while the log is loaded, if offsets are missing before the next record. Compaction leaves such gaps.
+    fn note_gap(&mut self) {}
+
     /// Called when all records of the log have been applied. Commands follow after this.
     fn loaded(&mut self, world: &Self::World) -> Decision<Self>;
 }

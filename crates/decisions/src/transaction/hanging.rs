@@ -59,8 +59,10 @@ const MARKER_DELAY_MS: i64 = 1_000;
 
 /// How the transactions of one producer have ended, as far as the log still contained it when it was loaded.
 pub struct Endings {
-    /// Epoch of the producer's first record, or of the first after a gap. Compaction may have removed earlier ones.
+    /// The first epoch of which the log has all transactions. Compaction may have removed earlier ones.
     since: ProducerEpoch,
+    /// How many gaps the log had before the producer's latest record.
+    gaps: u64,
     /// When the outcome of the latest transaction was decided.
     decided: Timestamp,
     /// When all markers of the latest complete transaction had been written.
@@ -127,11 +129,26 @@ impl Ending {
     }
 }
 
+/// The first epoch of which all transactions are known if the records before this one are not.
+fn first_complete_epoch(record: &Transaction) -> ProducerEpoch {
+    let begins_epoch = record.state == TransactionStatus::Empty || record.version >= OWN_EPOCHS;
+    record.producer.epoch.saturating_add(i16::from(!begins_epoch))
+}
+
+/// Whether no transaction can have ended between these two records of a producer.
+fn are_adjacent(before: &Transaction, next: &Transaction) -> bool {
+    let has_begun = next.started != NO_TIMESTAMP;
+    let is_same_transaction = next.started == before.started && (has_begun || next.updated == before.updated);
+    let begins_own_epoch = next.state == TransactionStatus::Ongoing && next.version >= OWN_EPOCHS;
+    is_same_transaction || (begins_own_epoch && next.producer == before.producer)
+}
+
 impl Endings {
-    /// An empty history for a producer whose first record in the log has this epoch.
-    pub(in crate::transaction) fn since(epoch: ProducerEpoch) -> Endings {
+    /// An empty history for a producer with this first record in the log, which comes after this many gaps.
+    pub(in crate::transaction) fn since(first: &Transaction, gaps: u64) -> Endings {
         Endings {
-            since: epoch,
+            since: first_complete_epoch(first),
+            gaps,
             decided: NO_TIMESTAMP,
             completed: NO_TIMESTAMP,
             set_back_from: None,
@@ -151,28 +168,16 @@ impl Endings {
 
     /// Call this for each record but the first. A replica that was away during a compaction has a gap in its log, in which
     /// transactions may have been committed.
-    pub(in crate::transaction) fn follow(&mut self, before: &Transaction, next: &Transaction) {
+    pub(in crate::transaction) fn follow(&mut self, before: &Transaction, next: &Transaction, gaps: u64) {
         if matches!(
             before.state,
             TransactionStatus::CompleteCommit | TransactionStatus::CompleteAbort
         ) {
             self.completed = before.updated;
         }
-        let steps = i32::from(next.producer.epoch) - i32::from(before.producer.epoch);
-        let is_gap = match next.state {
-            TransactionStatus::Ongoing => steps > 0,
-            TransactionStatus::PrepareCommit => steps > 1,
-            TransactionStatus::CompleteCommit => {
-                steps > 0
-                    || !matches!(
-                        before.state,
-                        TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
-                    )
-            }
-            _ => false,
-        };
-        if is_gap && before.producer.id == next.producer.id {
-            self.since = next.producer.epoch;
+        let follows_gap = std::mem::replace(&mut self.gaps, gaps) != gaps;
+        if follows_gap && !are_adjacent(before, next) {
+            self.since = first_complete_epoch(next);
         }
     }
 
@@ -187,7 +192,13 @@ impl Endings {
         for (topic, partitions) in &transaction.partitions {
             for partition in partitions {
                 let endings = self.partitions.entry((topic.clone(), *partition)).or_default();
-                if !endings.last_mut().is_some_and(|last| last.extend(&next)) {
+                // The epochs in a gap must not get the outcome of the transactions around it.
+                let is_before_gap =
+                    |last: &Ending| last.marker_epoch.is_none() && *last.epochs.end() < self.since.into();
+                if !endings
+                    .last_mut()
+                    .is_some_and(|last| !is_before_gap(last) && last.extend(&next))
+                {
                     endings.push(next.clone());
                 }
             }
@@ -402,25 +413,52 @@ mod tests {
         assert!(driver.end("x", later, true, OWN_EPOCHS).is_err());
     }
 
+    /// A coordinator whose log has these records, with a gap after the first one.
+    fn loaded_with_gap(records: impl IntoIterator<Item = Transaction>) -> Transactions {
+        let mut machine = Transactions::new();
+        for (place, transaction) in records.into_iter().enumerate() {
+            if place == 1 {
+                machine.note_gap();
+            }
+            machine.apply(&Record {
+                transactional_id: "x".into(),
+                transaction: Some(transaction),
+                version: 1,
+                is_taken: false,
+            });
+        }
+        machine
+    }
+
     #[test]
     fn a_transaction_whose_records_were_compacted_away_is_not_taken_for_an_aborted_one() {
         let begun = Transaction::new(7, 1_000).with_next_epoch(None, 1_000, 0).unwrap();
         let unended = without_marker(begun.producer, NO_TIMESTAMP);
         let committed = Fate::Ended { commit: true, epoch: 1 };
-        for (epoch, expected) in [(1, committed), (2, Fate::Unclear)] {
-            let mut last = begun.prepared(true, OWN_EPOCHS, None, 0).completed(0);
+        let ended = |commit| begun.prepared(commit, OWN_EPOCHS, None, 5).completed(5);
+        for (mut last, epoch, expected) in [
+            (ended(true), 1, committed),
+            (ended(true), 2, Fate::Unclear),
+            (ended(false), 2, Fate::Unclear),
+            (begun.with_next_epoch(None, 1_000, 5).unwrap(), 2, Fate::Unclear),
+        ] {
             last.producer.epoch = epoch;
-            let mut machine = Transactions::new();
-            for transaction in [begun.clone(), last] {
-                machine.apply(&Record {
-                    transactional_id: "x".into(),
-                    transaction: Some(transaction),
-                    version: 1,
-                    is_taken: false,
-                });
-            }
-            assert_eq!(machine.fate(&unended), expected);
+            assert_eq!(loaded_with_gap([begun.clone(), last]).fate(&unended), expected);
         }
+    }
+
+    #[test]
+    fn a_transaction_in_a_gap_does_not_get_the_outcome_of_those_around_it() {
+        let begun = Transaction::new(7, 1_000).with_next_epoch(None, 1_000, 0).unwrap();
+        let [first, second] = [1, 4].map(|epoch| {
+            let mut commit = begun.prepared(true, OWN_EPOCHS, None, 0);
+            commit.partitions.entry("t".into()).or_default().insert(0);
+            (commit.producer.epoch, commit.started) = (epoch, epoch.into());
+            commit
+        });
+        let unended = without_marker(Producer { id: 7, epoch: 1 }, NO_TIMESTAMP);
+        let last = second.completed(5);
+        assert_eq!(loaded_with_gap([first, second, last]).fate(&unended), Fate::Unclear);
     }
 
     /// The coordinator's answers for two partitions.

@@ -7,7 +7,7 @@ use crate::transaction::records::Record;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::turn::Turn;
-use crate::transaction::{Command, Marker, Producer, Reply};
+use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
@@ -47,6 +47,8 @@ pub struct Transactions {
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
     /// The epochs that fenced producers get once their prepared transaction is complete (`hanging.rs`).
     pub(in crate::transaction) fenced_later: HashMap<ProducerId, ProducerEpoch>,
+    /// How many gaps the log has had so far while it is loaded.
+    gaps: u64,
     /// Whether `apply` no longer collects `endings`, because the log is loaded or no `Fate` will be asked for.
     skips_endings: bool,
 }
@@ -209,10 +211,10 @@ impl Machine for Transactions {
                 endings.outdate();
             }
         } else {
-            let Producer { id, epoch } = transaction.producer;
-            let endings = self.endings.entry(id).or_insert_with(|| Endings::since(epoch));
+            let endings = self.endings.entry(transaction.producer.id);
+            let endings = endings.or_insert_with(|| Endings::since(transaction, self.gaps));
             if let Some(before) = self.known.get(&record.transactional_id) {
-                endings.follow(before, transaction);
+                endings.follow(before, transaction, self.gaps);
             }
             if transaction.state.is_prepared() {
                 endings.remember(transaction);
@@ -227,6 +229,10 @@ impl Machine for Transactions {
             whose.insert(id.clone());
         }
         self.known.insert(id.clone(), transaction.clone());
+    }
+
+    fn note_gap(&mut self) {
+        self.gaps += 1;
     }
 
     fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {

@@ -39,10 +39,13 @@ enum Event<'a, R> {
 pub fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() -> M) -> Result<M, String> {
     let mut left_out = BTreeSet::new();
     loop {
-        let (mut machine, mut last) = (make(), None);
+        let (mut machine, mut last) = (make(), None::<Offset>);
         let apply = |offset, event: Event<'_, M::Record>| {
             if left_out.contains(&offset) {
                 return;
+            }
+            if last.is_some_and(|last| offset > last + 1) {
+                machine.note_gap();
             }
             last = Some(offset);
             match event {
