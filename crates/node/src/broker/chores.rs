@@ -90,11 +90,12 @@ fn maintain_logs(
     chores.spawn(critical_task::watch("what logs need now and then", housekeeping));
     let flushing = flushing::run(
         hosting.clone(),
+        config(),
         services.process.clock.clone(),
         failed.clone(),
         stop.clone(),
     );
-    chores.spawn(critical_task::watch("the flushing of full segments", flushing));
+    chores.spawn(critical_task::watch("the flushing of logs", flushing));
     for dir in hosting.dirs.dirs() {
         let probing = probing::run(
             hosting.clone(),

@@ -1,4 +1,4 @@
-//! Periodic work on logs: retention, flushes, checkpoints and deletion of old files.
+//! Periodic work on logs: retention, checkpoints and deletion of old files.
 //!
 //! The work itself is in `log`. This file decides when it runs, on threads that may block.
 
@@ -37,11 +37,6 @@ fn chores(now: Uptime, config: &BrokerConfig) -> Vec<Chore> {
         Chore {
             every_ms: |config| config.log_retention_check_interval_ms(),
             run: |dirs, now| dirs.apply_retention(now),
-            due: later,
-        },
-        Chore {
-            every_ms: |config| config.log_flush_scheduler_interval_ms(),
-            run: |dirs, now| dirs.flush(now),
             due: later,
         },
         Chore {
