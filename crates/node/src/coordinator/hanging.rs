@@ -70,18 +70,30 @@ struct Open {
     /// Its producer, if no coordinator knows the transaction. That producer may still be running.
     abandoned_by: Option<Producer>,
     /// The result of `last_marker_in`.
-    last_marker: OnceLock<Option<Timestamp>>,
+    last_marker: OnceLock<Option<FoundMarker>>,
+}
+
+/// A producer's last marker that is still in the log.
+#[derive(Clone, Copy)]
+struct FoundMarker {
+    time: Timestamp,
+    /// Whether compaction may have removed a later one.
+    is_before_gap: bool,
 }
 
 impl Open {
-    /// The time of the producer's previous marker. A snapshot that was taken during the transaction does not have it.
-    fn last_marker_in(&self, log: &Log) -> Option<Timestamp> {
+    /// The producer's previous marker. A snapshot that was taken during the transaction does not have its time.
+    fn last_marker_in(&self, log: &Log) -> Option<FoundMarker> {
         if !self.may_lack_marker || !holds(Rule::FindLastMarker) {
             return None;
         }
         *self.last_marker.get_or_init(|| {
-            let previous = may_take_long(|| log.previous_batch_of(self.producer_id, self.first_offset))?;
-            previous.is_control().then_some(previous.max_timestamp)
+            let (previous, is_before_gap) =
+                may_take_long(|| log.previous_batch_of(self.producer_id, self.first_offset))?;
+            // Compaction keeps markers for a known time. Any other gap may have had a marker of any age.
+            let is_usable = !is_before_gap || (log.settings().batches.compacted && !log.has_lost_records());
+            let time = previous.max_timestamp;
+            (previous.is_control() && is_usable).then_some(FoundMarker { time, is_before_gap })
         })
     }
 }
@@ -255,6 +267,7 @@ impl Hanging {
             && coordinators.is_some_and(|topic| topic.partitions().iter().all(|known| is_alone(known)));
         let settings = log.settings();
         let first = log.header_at(open.first_offset);
+        let has_gap = || open.last_marker_in(&log).is_none_or(|marker| marker.is_before_gap);
         let unended = Unended {
             producer: Producer {
                 id: producer.producer_id,
@@ -265,10 +278,9 @@ impl Hanging {
             // With replicas, the marker or the coordinator's record may come from a broker with another clock. Then
             // their timestamps cannot be compared.
             last_marker: has_one_clock
-                .then(|| producer.last_marker.or_else(|| open.last_marker_in(&log)))
+                .then(|| producer.last_marker.or_else(|| Some(open.last_marker_in(&log)?.time)))
                 .flatten(),
-            // If the log has no gap since the previous marker, compaction has removed none.
-            markers_kept_since: if settings.batches.compacted && open.last_marker_in(&log).is_none() {
+            markers_kept_since: if settings.batches.compacted && has_gap() {
                 self.clock.now().saturating_sub(settings.delete_retention_ms)
             } else {
                 Timestamp::MIN
@@ -292,7 +304,13 @@ impl Hanging {
                 Look::Pending
             }
             // It stays open. If the coordinator were asked again, it would know even less, and might take it for lost.
-            Ok(Fate::Unclear) => Look::Over,
+            Ok(Fate::Unclear) => {
+                warn!(
+                    "{}-{}: the end of the transaction that producer {} began at offset {} may be lost, and its outcome is not known. If it stays open, see `ottla transactions find-hanging`",
+                    partition.topic, partition.index, open.producer_id, open.first_offset
+                );
+                Look::Over
+            }
             Ok(Fate::Pending) | Err(_) => Look::Pending,
         }
     }
