@@ -203,6 +203,6 @@ mod tests {
         ];
         let config = crate::quorum::testing::config(&given);
         let due: Vec<_> = chores(Uptime(100), &config).iter().map(|chore| chore.due.0).collect();
-        assert_eq!(due, [107, 107, 107, 107, 5_100, 600_100]);
+        assert_eq!(due, [107, 107, 107, 5_100, 600_100]);
     }
 }

@@ -48,7 +48,7 @@ pub struct Hanging {
 /// Result of a check of one open transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
-    /// The transaction has ended, the check has ended it, or nobody can tell its outcome.
+    /// The transaction has ended, the check has ended it, or its outcome cannot be found out.
     Over,
     /// Its coordinator or another broker will end it, or it is about to be aborted.
     Pending,
