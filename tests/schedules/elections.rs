@@ -51,7 +51,7 @@ pub fn run(scene: &Scene) {
         let (replicas, acknowledged) = (replicas.clone(), acknowledged.clone());
         shuttle::future::spawn(async move {
             for value in 0..RECORDS {
-                produce(&replicas, value, &acknowledged).await;
+                produce(&replicas, false, value, &acknowledged).await;
             }
         })
     };
@@ -91,7 +91,7 @@ pub fn reassign(scene: &Scene) {
     let acknowledged = Acknowledged::default();
     let producers = [0, 1, 2].map(|value| {
         let (replicas, acknowledged) = (replicas.clone(), acknowledged.clone());
-        shuttle::future::spawn(async move { produce(&replicas, value, &acknowledged).await })
+        shuttle::future::spawn(async move { produce(&replicas, true, value, &acknowledged).await })
     });
     while old.log().end_offset() == 0 {
         shuttle::thread::yield_now();
@@ -131,7 +131,7 @@ fn settle(replicas: &Replicas) {
 
 /// Produces to the replica that seems to be the leader. Waits until all in-sync replicas have the record, or the result
 /// is unknown.
-async fn produce(replicas: &Replicas, value: u8, acknowledged: &Acknowledged) {
+async fn produce(replicas: &Replicas, may_be_alone: bool, value: u8, acknowledged: &Acknowledged) {
     let mut batch = BatchBuilder::new(BatchSpec::default());
     batch.push(NOW, Some(b"k"), Some(&[value]), &[]);
     let records = batch.finish(Compression::NONE);
@@ -146,7 +146,10 @@ async fn produce(replicas: &Replicas, value: u8, acknowledged: &Acknowledged) {
             }
             let is_committed = match uncommitted {
                 Some(uncommitted) => replica.committed(uncommitted).await.is_ok(),
-                None => true,
+                None => {
+                    assert!(may_be_alone, "it has a follower");
+                    true
+                }
             };
             if is_committed {
                 let mut acknowledged = acknowledged.lock().expect("nobody panics with it");
