@@ -279,10 +279,11 @@ impl Partition {
                 Some(Mutex::new(Leader::begin(self.brokers.own, known, begins, now)))
             }
         };
-        match &held.leader {
-            Some(leader) => self.advance(&held, &leader.lock()),
-            None => is_new && role.leads && self.commit(&held, held.log.end_offset()),
-        };
+        if let Some(leader) = &held.leader {
+            self.advance(&held, &leader.lock());
+        } else if is_new && role.leads {
+            self.commit(&held, held.log.end_offset());
+        }
         let committed = held.log.high_watermark() > high_watermark;
         drop(held);
         if is_new {
