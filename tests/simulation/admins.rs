@@ -4,6 +4,7 @@ use crate::again;
 use crate::client::Client;
 use crate::cluster::brokers;
 use crate::history::History;
+use crate::repairs::Open;
 use crate::topics::{ALL, INTERNAL, NUMBERS, Partition, Topic};
 use ottla_base::system::simulated::chance;
 use ottla_schema::alter_partition_reassignments_request::{
@@ -13,7 +14,7 @@ use ottla_schema::alter_partition_reassignments_response::AlterPartitionReassign
 use ottla_schema::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_schema::delete_records_response::DeleteRecordsResponse;
 use ottla_schema::describe_producers_request::{DescribeProducersRequest, TopicRequest};
-use ottla_schema::describe_producers_response::DescribeProducersResponse;
+use ottla_schema::describe_producers_response::{DescribeProducersResponse, ProducerState};
 use ottla_schema::elect_leaders_request::ElectLeadersRequest;
 use ottla_schema::elect_leaders_response::ElectLeadersResponse;
 use ottla_schema::metadata_request::MetadataRequest;
@@ -254,31 +255,59 @@ impl Admin {
 
     /// Aborts the open transactions of a partition, as `kafka-transactions abort` does.
     pub async fn abort_transactions(&mut self, partition: Partition) {
-        let (name, indexes) = (partition.topic.name, vec![partition.index]);
+        let leader = self.client.leader(partition.index).await;
+        let partition = (partition.topic.name, partition.index);
+        let open = self.open_transactions(leader, partition).await;
+        self.abort(leader, partition, &open.unwrap_or_default()).await;
+    }
+
+    /// Aborts this transaction on a single node. Returns `true` if it had ended already.
+    pub async fn try_to_abort(&mut self, open: &Open) -> bool {
+        let partition = (open.topic.as_str(), open.index);
+        let Some(mut found) = self.open_transactions(1, partition).await else {
+            return false;
+        };
+        found.retain(|found| {
+            (found.producer_id, found.current_txn_start_offset) == (open.producer_id, open.first_offset)
+        });
+        self.abort(1, partition, &found).await;
+        found.is_empty()
+    }
+
+    /// `None` if the leader does not tell.
+    async fn open_transactions(&mut self, leader: i32, (name, index): (&str, i32)) -> Option<Vec<ProducerState>> {
         let request = DescribeProducersRequest {
             topics: vec![TopicRequest {
                 name: name.into(),
-                partition_indexes: indexes.clone(),
+                partition_indexes: vec![index],
             }],
         };
-        let leader = self.client.leader(partition.index).await;
-        let answer: Result<DescribeProducersResponse, _> = self.client.ask(leader, &request, 0).await;
-        let topics = answer.map(|answer| answer.topics).unwrap_or_default();
-        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        let producers = partitions.flat_map(|partition| &partition.active_producers);
-        let open = producers.filter(|producer| producer.current_txn_start_offset >= 0);
-        let markers = open.map(|producer| WritableTxnMarker {
+        let mut answer: DescribeProducersResponse = self.client.ask(leader, &request, 0).await.ok()?;
+        let mut partition = answer
+            .topics
+            .pop()?
+            .partitions
+            .pop()
+            .filter(|found| found.error_code == 0)?;
+        partition
+            .active_producers
+            .retain(|producer| producer.current_txn_start_offset >= 0);
+        Some(partition.active_producers)
+    }
+
+    async fn abort(&mut self, leader: i32, (name, index): (&str, i32), producers: &[ProducerState]) {
+        let markers = producers.iter().map(|producer| WritableTxnMarker {
             producer_id: producer.producer_id,
             producer_epoch: producer.producer_epoch as i16,
             coordinator_epoch: producer.coordinator_epoch,
             topics: vec![WritableTxnMarkerTopic {
                 name: name.into(),
-                partition_indexes: indexes.clone(),
+                partition_indexes: vec![index],
             }],
             ..Default::default()
         });
         let markers = markers.collect();
-        // The result is ignored, because the caller reads the partition.
+        // The result is ignored, because the caller looks at the partition again.
         let _: Result<WriteTxnMarkersResponse, _> =
             self.client.ask(leader, &WriteTxnMarkersRequest { markers }, 1).await;
     }

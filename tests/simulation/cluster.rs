@@ -19,7 +19,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing_subscriber::filter::LevelFilter;
 
 pub const CONTROLLER: HostId = 100;
 /// The host that all clients run on.
@@ -148,8 +147,6 @@ const OF_ONE: &[(&str, &str)] = &[
 /// All nodes of the simulated cluster.
 pub struct Cluster {
     history: Arc<History>,
-    /// Log level of the nodes; `None` for the default.
-    log: Option<LevelFilter>,
     running: Mutex<BTreeMap<HostId, Process>>,
     /// Nodes whose next crash is a power failure.
     failing: Mutex<BTreeSet<HostId>>,
@@ -215,13 +212,12 @@ fn format(node: HostId, dirs: &[PathBuf], is_new: bool) {
 
 impl Cluster {
     /// Formats the folders of all nodes. Nothing is started yet.
-    pub fn new(history: Arc<History>, log: Option<LevelFilter>) -> Cluster {
+    pub fn new(history: Arc<History>) -> Cluster {
         nodes()
             .iter()
             .for_each(|node| format(*node, &log_dirs::all(*node), true));
         Cluster {
             history,
-            log,
             running: Mutex::default(),
             failing: Mutex::default(),
         }
@@ -259,13 +255,12 @@ impl Cluster {
             panic!("the settings of node {node} are not valid");
         };
         let (stop, mut stopping) = watch::channel(false);
-        let log = self.log;
         let life = hosts::boot(node);
         let ended = life.run(async move {
             let stop = async move {
                 let _ = stopping.wait_for(|stopping| *stopping).await;
             };
-            broker::serve(wanted.config, Logging::start(log), StartupLines::Ottla, stop).await
+            broker::serve(wanted.config, Logging::start(None), StartupLines::Ottla, stop).await
         });
         let process = Process { life, stop, ended };
         self.running

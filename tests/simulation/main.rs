@@ -30,6 +30,7 @@ mod queues;
 mod quorum_checks;
 mod randomness;
 mod readers;
+mod repairs;
 mod replicas;
 mod run;
 mod seeds;

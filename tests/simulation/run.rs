@@ -16,8 +16,9 @@ use crate::queues;
 use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
+use crate::repairs;
 use crate::replicas;
-use crate::stories::{CLUSTER, FULL_STOP, Layout, OUTAGE, RESIZING, Story};
+use crate::stories::{CLUSTER, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Story};
 use crate::tools::Tools;
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
@@ -35,7 +36,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tracing_subscriber::filter::LevelFilter;
 
 /// The protocol of each transactional producer.
 const TRANSACTIONAL: [Epochs; 3] = [Epochs::OnePerTransaction, Epochs::OnePerTransaction, Epochs::Shared];
@@ -124,6 +124,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         PANICKED.store(true, Ordering::Relaxed);
         usual(panic);
     }));
+    repairs::read_warnings(loud);
     let folder = folder(seed);
     // Uses relative paths, because paths must be the same in every run.
     std::env::set_current_dir(&folder).expect("the folder that was just made");
@@ -134,7 +135,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         .expect("a runtime");
     let (line, wrong, faults) = runtime.block_on(async {
         let history = Arc::new(History::begin(loud));
-        let cluster = Arc::new(Cluster::new(history.clone(), (!loud).then_some(LevelFilter::OFF)));
+        let cluster = Arc::new(Cluster::new(history.clone()));
         // Clients need a host, too, because links between hosts can be cut.
         let clients = hosts::boot(CLIENTS);
         let life = live(cluster, history.clone(), story, seed);
@@ -166,6 +167,7 @@ fn story_of(seed: u64) -> Option<&'static Story> {
         (Focus::Partitions, 7) => Some(&OUTAGE),
         (Focus::Partitions, 8) => Some(&FULL_STOP),
         (Focus::Partitions, 6) if seed % 20 == 16 => Some(&RESIZING),
+        (Focus::Partitions, 9) if seed % 20 == 19 => Some(&LOST_MARKERS),
         _ => None,
     }
 }
@@ -229,6 +231,11 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
         topic.create().await;
     }
     history.note("the topics are there");
+    // Tasks on the clients' host survive all faults.
+    let own = hosts::current().expect("the host of the clients");
+    if is_alone() {
+        tokio::spawn(own.own(repairs::abort_those_left_open(history.clone())));
+    }
     if let Some(story) = story {
         return story.play(cluster, history).await;
     }
@@ -239,8 +246,6 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
     let group = clients.start_group(&history, &stopping);
     let tools = clients.start_tools(&history, &stopping);
-    // Runs on the clients' host, so that it survives faults until it is aborted.
-    let own = hosts::current().expect("the host of the clients");
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
     let disks = tokio::spawn(write_back(cluster.clone()));
     let faults = Faults {

@@ -38,12 +38,13 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 38] = [
+const RULES_OF_STORIES: [(&str, &str); 39] = [
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
     ("DoubtOrphans", "orphaned-copy-has-a-hole"),
     ("FindLastMarker", "marker-lost-after-a-roll"),
+    ("ProveOutcomes", "markers-lost-again-and-again"),
     ("CountEmptyLogs", "empty-logs-after-blackout"),
     ("PauseCompaction", "follower-has-outdated-policy"),
     ("DropAbandonedFetches", "share-consumers-leave"),

@@ -58,7 +58,7 @@ pub struct Written {
     records: Vec<(Partition, String)>,
     /// The offset that the transaction committed for the writer's group.
     offset: Option<i64>,
-    outcome: Outcome,
+    pub outcome: Outcome,
 }
 
 /// A transactional producer.
@@ -451,6 +451,12 @@ impl Transactional {
 }
 
 impl Written {
+    /// Whether this transaction of the producer `name` has a record with this value. Its committed offset counts as `name@offset`.
+    pub fn has(&self, name: &str, record: &str) -> bool {
+        self.records.iter().any(|(_, value)| value == record)
+            || self.offset.is_some_and(|offset| record == format!("{name}@{offset}"))
+    }
+
     /// Checks that the transaction is visible completely or not at all, as its outcome demands. `all` has the records of each
     /// partition. Returns whether it is visible.
     pub fn judge(&self, all: &BTreeMap<Partition, Vec<String>>, history: &History) -> bool {

@@ -7,6 +7,7 @@ mod full_stop;
 mod holes;
 mod idle_disks;
 mod late_requests;
+mod lost_markers;
 mod only_replicas;
 mod outage;
 mod outdated_configs;
@@ -14,6 +15,7 @@ mod partitions;
 mod tools;
 
 pub use full_stop::FULL_STOP;
+pub use lost_markers::LOST_MARKERS;
 pub use only_replicas::RESIZING;
 pub use outage::OUTAGE;
 
@@ -87,7 +89,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         coordinators::ALL,
         controllers::ALL,
         tools::ALL,
-        &[OUTAGE, FULL_STOP, RESIZING],
+        &[OUTAGE, FULL_STOP, RESIZING, LOST_MARKERS],
     ]
     .into_iter()
     .flatten()

@@ -71,6 +71,8 @@ pub enum Rule {
     HoldUntilChecked,
     /// That check looks for the producer's previous marker in the log if no snapshot tells its time.
     FindLastMarker,
+    /// A transaction whose marker was lost stays open if its coordinator cannot prove the outcome.
+    ProveOutcomes,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
     /// The tools' producer looks for a response that throttles it before it gives up a blocked write.

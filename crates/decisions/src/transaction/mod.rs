@@ -12,6 +12,7 @@
 pub mod delivery;
 mod describing;
 mod ending;
+mod endings;
 mod expiry;
 mod hanging;
 mod producing;

@@ -2,7 +2,7 @@
 //! one.
 
 use crate::metadata::CoordinatorInputs;
-use crate::transaction::hanging::Endings;
+use crate::transaction::endings::Endings;
 use crate::transaction::records::Record;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
@@ -11,6 +11,7 @@ use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Timers of the transaction coordinator.
@@ -203,21 +204,12 @@ impl Machine for Transactions {
             self.known.remove(id);
             return;
         };
-        if self.skips_endings {
-            // A transaction that times out during the start must not hide how earlier ones have ended.
-            if matches!(transaction.state, TransactionStatus::Empty | TransactionStatus::Ongoing)
-                && let Some(endings) = self.endings.get_mut(&transaction.producer.id)
-            {
-                endings.outdate();
-            }
-        } else {
-            let endings = self.endings.entry(transaction.producer.id);
-            let endings = endings.or_insert_with(|| Endings::since(transaction, self.gaps));
-            if let Some(before) = self.known.get(&record.transactional_id) {
-                endings.follow(before, transaction, self.gaps);
-            }
-            if transaction.state.is_prepared() {
-                endings.remember(transaction);
+        match (self.endings.entry(transaction.producer.id), self.skips_endings) {
+            (Entry::Occupied(endings), true) => endings.into_mut().note_later(transaction),
+            (Entry::Occupied(endings), false) => endings.into_mut().add(transaction, self.gaps),
+            (Entry::Vacant(_), true) => {}
+            (Entry::Vacant(place), false) => {
+                place.insert(Endings::since(transaction, self.gaps));
             }
         }
         if transaction.state.is_prepared() {

@@ -622,22 +622,21 @@ impl Log {
         header_at(&self.segments(), offset)
     }
 
-    /// Header of a producer's last batch below `end`, and whether a gap follows it that may have had a later one. `None` if it
-    /// lies far back.
-    pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<(BatchHeader, bool)> {
+    /// Header of a producer's last batch below `end`. `None` if it lies far back, or before a gap that may have had a later
+    /// one.
+    pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
         const MOST_BATCHES: usize = 50_000;
         const OFFSETS_AT_ONCE: Offset = 1_000;
-        let (mut headers, mut has_gap) = (Vec::new(), false);
+        let mut headers = Vec::new();
         for _ in 0..MOST_BATCHES {
             if headers.is_empty() {
                 // Batches can only be read forwards, so the search goes back in steps.
                 headers = self.headers_between((end - OFFSETS_AT_ONCE).max(self.log_start()), end)?;
                 headers.retain(|header| header.base_offset < end);
             }
-            let header = headers.pop()?;
-            has_gap |= header.next_offset() != end;
+            let header = headers.pop().filter(|header| header.next_offset() == end)?;
             if header.producer_id == id {
-                return Some((header, has_gap));
+                return Some(header);
             }
             end = header.base_offset;
         }

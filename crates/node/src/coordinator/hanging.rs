@@ -69,32 +69,24 @@ struct Open {
     may_lack_marker: bool,
     /// Its producer, if no coordinator knows the transaction. That producer may still be running.
     abandoned_by: Option<Producer>,
-    /// The result of `last_marker_in`.
-    last_marker: OnceLock<Option<FoundMarker>>,
-}
-
-/// A producer's last marker that is still in the log.
-#[derive(Clone, Copy)]
-struct FoundMarker {
-    time: Timestamp,
-    /// Whether compaction may have removed a later one.
-    is_before_gap: bool,
+    /// Timestamp of the producer's last marker, once it was searched in the log.
+    found_marker: OnceLock<Option<Timestamp>>,
 }
 
 impl Open {
-    /// The producer's previous marker. A snapshot that was taken during the transaction does not have its time.
-    fn last_marker_in(&self, log: &Log) -> Option<FoundMarker> {
-        if !self.may_lack_marker || !holds(Rule::FindLastMarker) {
-            return None;
+    /// Timestamp of the producer's last marker, as `Unended::last_marker` needs it.
+    fn last_marker(&self, log: &Log, producer: &ActiveProducer) -> Option<Timestamp> {
+        // A snapshot that was taken during the transaction does not have that time. And if the producer's state was read
+        // from a compacted log, it may have that of an earlier marker.
+        let is_reliable = |time: &Timestamp| *time == NO_TIMESTAMP || !log.settings().batches.compacted;
+        let search = || {
+            let previous = may_take_long(|| log.previous_batch_of(self.producer_id, self.first_offset))?;
+            previous.is_control().then_some(previous.max_timestamp)
+        };
+        match producer.last_marker.filter(is_reliable) {
+            None if self.may_lack_marker && holds(Rule::FindLastMarker) => *self.found_marker.get_or_init(search),
+            known => known,
         }
-        *self.last_marker.get_or_init(|| {
-            let (previous, is_before_gap) =
-                may_take_long(|| log.previous_batch_of(self.producer_id, self.first_offset))?;
-            // Compaction keeps markers for a known time. Any other gap may have had a marker of any age.
-            let is_usable = !is_before_gap || (log.settings().batches.compacted && !log.has_lost_records());
-            let time = previous.max_timestamp;
-            (previous.is_control() && is_usable).then_some(FoundMarker { time, is_before_gap })
-        })
     }
 }
 
@@ -263,11 +255,13 @@ impl Hanging {
         };
         let is_alone = |known: &metadata::Partition| known.replicas.len() == 1;
         let coordinators = image.topic(self.transactions.topic());
+        // With replicas, a marker or a record of the coordinator may come from a broker with another clock.
         let has_one_clock = known.is_some_and(|known| is_alone(known))
             && coordinators.is_some_and(|topic| topic.partitions().iter().all(|known| is_alone(known)));
-        let settings = log.settings();
         let first = log.header_at(open.first_offset);
-        let has_gap = || open.last_marker_in(&log).is_none_or(|marker| marker.is_before_gap);
+        let has_append_time = log
+            .header_at(open.last_offset)
+            .is_some_and(|last| last.is_log_append_time());
         let unended = Unended {
             producer: Producer {
                 id: producer.producer_id,
@@ -275,19 +269,9 @@ impl Hanging {
             },
             topic: partition.topic.clone(),
             partition: open.index,
-            // With replicas, the marker or the coordinator's record may come from a broker with another clock. Then
-            // their timestamps cannot be compared.
-            last_marker: has_one_clock
-                .then(|| producer.last_marker.or_else(|| Some(open.last_marker_in(&log)?.time)))
-                .flatten(),
-            markers_kept_since: if settings.batches.compacted && has_gap() {
-                self.clock.now().saturating_sub(settings.delete_retention_ms)
-            } else {
-                Timestamp::MIN
-            },
-            began: first.map_or(NO_TIMESTAMP, |first| first.max_timestamp),
-            has_broker_time: partition.topic == self.groups.topic()
-                || first.is_some_and(|first| first.is_log_append_time()),
+            last_marker: has_one_clock.then(|| open.last_marker(&log, &producer)).flatten(),
+            last_batch: producer.last_timestamp,
+            has_broker_time: has_one_clock && (has_append_time || partition.topic == self.groups.topic()),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
         let fate = self.transactions.fate(&image, &unended).await;
@@ -298,11 +282,12 @@ impl Hanging {
             _ if !can_hang => Look::Over,
             Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
-            Ok(Fate::Unknown) if self.unchanged(open).is_none() => Look::Over,
+            Ok(Fate::Unknown | Fate::Unclear) if self.unchanged(open).is_none() => Look::Over,
             Ok(Fate::Unknown) => {
                 open.abandoned_by = Some(unended.producer);
                 Look::Pending
             }
+            Ok(Fate::Unclear) if !holds(Rule::ProveOutcomes) => self.end(open, false, producer.epoch),
             // It stays open. If the coordinator were asked again, it would know even less, and might take it for lost.
             Ok(Fate::Unclear) => {
                 warn!(
@@ -373,7 +358,7 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
             abandoned_by: None,
-            last_marker: OnceLock::new(),
+            found_marker: OnceLock::new(),
         });
     open.collect()
 }

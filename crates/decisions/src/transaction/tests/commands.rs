@@ -213,9 +213,8 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
     driver.reload();
     driver.settle();
     let unended = Unended {
-        began: 0,
+        last_batch: 0,
         has_broker_time: false,
-        markers_kept_since: i64::MIN,
         is_first_of_epoch: true,
         producer: last,
         topic: "t".into(),

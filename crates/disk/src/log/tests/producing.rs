@@ -412,7 +412,7 @@ fn old_timestamps_do_not_let_a_live_producer_skip_sequence_numbers_after_compact
 }
 
 #[test]
-fn the_search_for_the_previous_batch_of_a_producer_reports_a_gap() {
+fn the_search_for_the_previous_batch_of_a_producer_ends_at_a_gap() {
     let world = World::new();
     for (offset, producer) in [(0_i64, 5), (2, 6), (3, 7)] {
         let mut bytes = produced(producer, 0, 0).to_vec();
@@ -423,7 +423,7 @@ fn the_search_for_the_previous_batch_of_a_producer_reports_a_gap() {
         world
             .log
             .previous_batch_of(producer, 4)
-            .map(|(header, has_gap)| (header.base_offset, has_gap))
+            .map(|header| header.base_offset)
     };
-    assert_eq!([4, 5, 6].map(found), [None, Some((0, true)), Some((2, false))]);
+    assert_eq!([4, 5, 6].map(found), [None, None, Some(2)]);
 }

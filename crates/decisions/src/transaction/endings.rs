@@ -1,0 +1,246 @@
+//! How the transactions of one producer have ended, and which of them is the one that is still open in a partition.
+//!
+//! From `transaction.version` 2 on, the epoch identifies a transaction. If a producer's transactions share an epoch, the
+//! open one is the first that was decided after the partition's last marker. That is certain only if the coordinator's log
+//! reaches back to that marker without a gap, and one clock has set all the times. In any other case the answer is
+//! `Fate::Unclear`.
+
+use crate::transaction::OWN_EPOCHS;
+use crate::transaction::hanging::{Fate, Unended};
+use crate::transaction::state::TransactionStatus;
+use crate::transaction::transaction::Transaction;
+use compact_str::CompactString;
+use ottla_base::types::{NO_TIMESTAMP, PartitionId, ProducerEpoch, Timestamp};
+use std::collections::HashMap;
+use std::ops::Range;
+
+/// A batch whose timestamp is more than this after the end of a transaction does not get its outcome. It allows for a
+/// producer's clock that is a little ahead.
+const LARGEST_SKEW_MS: i64 = 1_000;
+/// Maximum time that is assumed between a decision and its markers.
+const MARKER_DELAY_MS: i64 = 1_000;
+
+/// How the transactions of one producer have ended, as far as the log still contained it when it was loaded.
+pub struct Endings {
+    /// The latest record before which others may be missing.
+    start: Start,
+    /// How many gaps the log had before the producer's latest record.
+    gaps: u64,
+    /// The epoch of the producer's latest record.
+    epoch: ProducerEpoch,
+    /// The time of the producer's latest record.
+    updated: Timestamp,
+    /// When all markers of the latest complete transaction had been written.
+    completed: Option<Timestamp>,
+    /// The latest time from which the clock was set back.
+    set_back_from: Option<Timestamp>,
+    /// The epochs of the committed transactions that had their own epoch, in ascending order.
+    own_commits: Vec<Range<ProducerEpoch>>,
+    /// The transactions with a shared epoch in each partition since `start`, oldest first.
+    partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
+    /// Whether the producer has gone on since the log was loaded. Its endings are not collected any more.
+    is_outdated: bool,
+}
+
+/// The record from which on a producer's history is complete. Compaction may have removed earlier ones.
+struct Start {
+    /// The first epoch of which all transactions are known.
+    epoch: ProducerEpoch,
+    /// When the record's transaction began. The markers of all earlier ones had been written by then.
+    began: Timestamp,
+    /// No transaction that is missing in the history was open after this time.
+    missing_until: Timestamp,
+}
+
+impl Start {
+    fn at(record: &Transaction) -> Start {
+        let begins_epoch = record.state == TransactionStatus::Empty || record.version >= OWN_EPOCHS;
+        let began = if record.started == NO_TIMESTAMP {
+            record.updated
+        } else {
+            record.started
+        };
+        Start {
+            epoch: record.producer.epoch.saturating_add(i16::from(!begins_epoch)),
+            began,
+            // This record does not name the partitions of its transaction.
+            missing_until: if is_complete(record) { record.updated } else { began },
+        }
+    }
+
+    /// Whether the open transaction is later than all that are missing.
+    fn is_before(&self, unended: &Unended) -> bool {
+        let is_later = |marker: Timestamp| marker > self.began && marker.max(unended.last_batch) > self.missing_until;
+        unended.last_marker.is_some_and(is_later)
+    }
+}
+
+/// The outcome of a transaction with a shared epoch, or of several consecutive ones that ended in the same way.
+#[derive(Clone, Copy)]
+struct Ending {
+    commit: bool,
+    epoch: ProducerEpoch,
+    /// When the outcome of the last one was decided.
+    decided: Timestamp,
+    /// When the markers of all transactions before the last one had been written.
+    earlier_markers: Timestamp,
+}
+
+impl Ending {
+    /// Whether it had certainly ended before the open transaction began.
+    fn is_before(&self, unended: &Unended) -> bool {
+        let has_marker = |marker: Timestamp| self.decided <= marker && self.earlier_markers < marker;
+        unended.last_marker.is_some_and(has_marker) || (unended.has_broker_time && self.decided < unended.last_batch)
+    }
+
+    /// Whether it is certainly not before the open transaction. Times that are equal prove nothing.
+    fn is_not_before(&self, unended: &Unended) -> bool {
+        // The partition may have lost this transaction as a whole in an earlier power failure.
+        let is_too_old = self.decided.saturating_add(LARGEST_SKEW_MS) < unended.last_batch;
+        !is_too_old && self.decided > unended.last_marker.unwrap_or(unended.last_batch)
+    }
+}
+
+fn is_complete(record: &Transaction) -> bool {
+    matches!(
+        record.state,
+        TransactionStatus::CompleteCommit | TransactionStatus::CompleteAbort
+    )
+}
+
+impl Endings {
+    /// The history of a producer with this first record in the log, which comes after this many gaps.
+    pub(in crate::transaction) fn since(first: &Transaction, gaps: u64) -> Endings {
+        let mut endings = Endings {
+            start: Start::at(first),
+            gaps,
+            epoch: first.producer.epoch,
+            updated: first.updated,
+            completed: None,
+            set_back_from: None,
+            own_commits: Vec::new(),
+            partitions: HashMap::new(),
+            is_outdated: false,
+        };
+        endings.add(first, gaps);
+        endings
+    }
+
+    /// Adds the producer's next record while the log is loaded. It comes after this many gaps.
+    pub(in crate::transaction) fn add(&mut self, record: &Transaction, gaps: u64) {
+        // A replica that was away during a compaction may lack any of the producer's records in a gap.
+        if std::mem::replace(&mut self.gaps, gaps) != gaps {
+            (self.start, self.completed) = (Start::at(record), None);
+            self.partitions.clear();
+        }
+        if record.updated < self.updated {
+            self.set_back_from = self.set_back_from.max(Some(self.updated));
+        }
+        (self.epoch, self.updated) = (record.producer.epoch, record.updated);
+        let has_own_epoch = record.version >= OWN_EPOCHS;
+        match record.state {
+            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit if has_own_epoch => {
+                self.add_own_commit()
+            }
+            // An abort that raises the epoch needs no entry: whatever was not committed in an epoch that is over was aborted.
+            state if state.is_prepared() && !has_own_epoch => self.add_ending(record),
+            _ => {}
+        }
+        if is_complete(record) {
+            self.completed = Some(record.updated);
+        }
+    }
+
+    /// The record of the commit has the epoch after that of its transaction.
+    fn add_own_commit(&mut self) {
+        let committed = self.epoch.saturating_sub(1)..self.epoch;
+        match self.own_commits.last_mut() {
+            Some(last) if (last.start..=last.end).contains(&committed.start) => last.end = last.end.max(committed.end),
+            _ => self.own_commits.push(committed),
+        }
+    }
+
+    fn add_ending(&mut self, prepared: &Transaction) {
+        let next = Ending {
+            commit: prepared.state == TransactionStatus::PrepareCommit,
+            epoch: prepared.producer.epoch,
+            decided: prepared.updated,
+            earlier_markers: self.completed.unwrap_or(prepared.started),
+        };
+        for (topic, partitions) in &prepared.partitions {
+            for partition in partitions {
+                let endings = self.partitions.entry((topic.clone(), *partition)).or_default();
+                endings.pop_if(|last| (last.commit, last.epoch) == (next.commit, next.epoch));
+                endings.push(next);
+            }
+        }
+    }
+
+    /// Notes a record that was written after the log was loaded. Endings are not collected then, because they would grow without limit.
+    pub(in crate::transaction) fn note_later(&mut self, record: &Transaction) {
+        self.is_outdated |= match record.state {
+            TransactionStatus::Ongoing | TransactionStatus::PrepareCommit => true,
+            // If the transaction times out during the start, that only ends its epoch.
+            TransactionStatus::PrepareAbort => record.producer.epoch == self.epoch,
+            _ => false,
+        };
+        if !self.is_outdated {
+            self.epoch = record.producer.epoch;
+        }
+    }
+
+    /// How this open transaction has ended. `Fate::Unknown` means that it is later than all that have ended.
+    pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
+        let epoch = unended.producer.epoch;
+        let ended = |commit| Fate::Ended {
+            commit,
+            epoch: epoch.saturating_add(1),
+        };
+        if self.own_commits.iter().any(|committed| committed.contains(&epoch)) {
+            return ended(true);
+        }
+        let is_epoch_over = epoch < self.epoch;
+        let if_later_than_all = match is_epoch_over {
+            true => ended(false),
+            false if self.is_outdated => Fate::Unclear,
+            false => Fate::Unknown,
+        };
+        let in_partition = self.partitions.get(&(unended.topic.clone(), unended.partition));
+        let mut of_epoch = in_partition
+            .into_iter()
+            .flatten()
+            .filter(|ending| ending.epoch == epoch);
+        let has_whole_epoch = self.start.epoch <= epoch;
+        if has_whole_epoch && of_epoch.clone().all(|ending| is_epoch_over && !ending.commit) {
+            return if_later_than_all;
+        }
+        if !(has_whole_epoch || self.start.is_before(unended)) || !self.can_order(unended) {
+            return Fate::Unclear;
+        }
+        // If a marker is missing, the open transaction may continue one that has ended.
+        let lacks_marker = |ending: &Ending| unended.last_marker.is_some_and(|marker| marker < ending.decided);
+        match of_epoch.clone().find(|ending| !ending.is_before(unended)) {
+            Some(ending) if ending.is_not_before(unended) => Fate::Ended {
+                commit: ending.commit,
+                epoch,
+            },
+            Some(_) => Fate::Unclear,
+            None if of_epoch.any(lacks_marker) => Fate::Unclear,
+            None => if_later_than_all,
+        }
+    }
+
+    /// Whether the partition knows enough to place the open transaction among the others of its epoch.
+    fn can_order(&self, unended: &Unended) -> bool {
+        let has_place = match unended.last_marker {
+            _ if unended.has_broker_time => true,
+            // The partition may have dropped the producer's state, or may have been created again. So the timestamp has to fit, too.
+            Some(NO_TIMESTAMP) => {
+                unended.is_first_of_epoch && unended.last_batch >= self.start.began.saturating_sub(LARGEST_SKEW_MS)
+            }
+            marker => marker.is_some(),
+        };
+        let is_after = |from: Timestamp| unended.last_marker > Some(from.saturating_add(MARKER_DELAY_MS));
+        has_place && self.set_back_from.is_none_or(is_after)
+    }
+}

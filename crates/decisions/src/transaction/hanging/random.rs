@@ -1,0 +1,128 @@
+//! A producer writes random transactions while its coordinator's log is compacted. Then the coordinator is asked about each
+//! of them as if its marker had been lost. It may not know the answer, but it must never give a wrong one.
+
+use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
+use crate::transaction::{Command, Fate, OWN_EPOCHS, Producer, Reply, SHARED_EPOCH, Unended};
+use ottla_base::system::seeded::{Chance, SplitMix};
+use ottla_base::types::{NO_TIMESTAMP, ProducerEpoch, Timestamp};
+
+/// One producer, its coordinator, and what partition 0 has seen.
+struct Model {
+    chance: Chance,
+    driver: Driver,
+    version: i16,
+    producer: Producer,
+    /// Whether the coordinator's log is compacted now and then.
+    compacts: bool,
+    last_marker: Timestamp,
+    last_epoch: Option<ProducerEpoch>,
+    /// Each transaction with records in the partition, and whether it was committed.
+    ended: Vec<(Unended, bool)>,
+}
+
+impl Model {
+    fn new(seed: u64) -> Model {
+        let (mut chance, mut driver) = (Chance(SplitMix(seed).draw()), Driver::new());
+        let of_cluster = [SHARED_EPOCH, OWN_EPOCHS][chance.index(2)];
+        driver.world.image = with_transaction_version(of_cluster);
+        Model {
+            version: [SHARED_EPOCH, of_cluster][chance.index(2)],
+            producer: driver.begin("x", None).unwrap(),
+            compacts: chance.below(2) == 0,
+            last_marker: NO_TIMESTAMP,
+            last_epoch: None,
+            ended: Vec::new(),
+            chance,
+            driver,
+        }
+    }
+
+    /// Many steps fall into the same millisecond.
+    fn pause(&mut self) {
+        self.driver.sleep([0, 0, 0, 1, 1, 3_000][self.chance.index(6)]);
+        if self.compacts && self.chance.below(10) == 0 {
+            self.driver.compact();
+        }
+    }
+
+    /// Writes a batch to the partition. Returns what the partition knows about the transaction then.
+    fn write(&mut self) -> Unended {
+        let has_broker_time = self.chance.below(3) == 0;
+        let skew = [0, 0, -3_600_000, 500, 3_600_000][self.chance.index(5)];
+        Unended {
+            producer: self.producer,
+            topic: "t".into(),
+            partition: 0,
+            last_marker: Some(self.last_marker).filter(|_| self.chance.below(5) > 0),
+            last_batch: self.driver.world.now + if has_broker_time { 0 } else { skew },
+            has_broker_time,
+            is_first_of_epoch: self.last_epoch.replace(self.producer.epoch) != Some(self.producer.epoch),
+        }
+    }
+
+    fn transact(&mut self) {
+        let partition = i32::from(self.chance.below(4) == 0);
+        self.pause();
+        self.driver.add("x", self.producer, &[partition], self.version);
+        self.pause();
+        let written = (partition == 0).then(|| self.write());
+        self.pause();
+        let (commit, times_out) = (self.chance.below(2) == 0, self.chance.below(8) == 0);
+        if times_out {
+            self.driver.sleep(2 * i64::from(TIMEOUT_MS));
+        } else {
+            self.producer = self.driver.end("x", self.producer, commit, self.version).unwrap();
+        }
+        self.ended
+            .extend(written.map(|written| (written, commit && !times_out)));
+        self.pause();
+        let markers = self.driver.due(true);
+        if partition == 0 {
+            self.last_marker = self.driver.world.now;
+        }
+        self.pause();
+        markers.iter().for_each(|marker| self.driver.told(marker));
+        if times_out || self.chance.below(8) == 0 {
+            self.producer = self.driver.begin("x", None).unwrap();
+        }
+    }
+
+    fn fate(&mut self, unended: &Unended) -> Fate {
+        match self.driver.run(Command::Fate(unended.clone())) {
+            Reply::Fate(fate) => fate,
+            _ => panic!("no fate"),
+        }
+    }
+}
+
+#[test]
+fn no_transaction_gets_a_wrong_outcome() {
+    let (mut asked, mut told) = (0, 0);
+    for seed in 1..=2_000 {
+        let mut model = Model::new(seed);
+        (0..=model.chance.below(6)).for_each(|_| model.transact());
+        // A power failure may take the last transaction from the coordinator's log, and leave its records.
+        let lost = (model.chance.below(2) == 0).then(|| model.write());
+        model.driver.reload();
+        if let Some(lost) = lost {
+            let fate = model.fate(&lost);
+            assert!(
+                !matches!(fate, Fate::Ended { commit: true, .. }),
+                "seed {seed}: {lost:?}"
+            );
+        } else {
+            // The producer may go on before the coordinator is asked.
+            (0..model.chance.below(3)).for_each(|_| model.transact());
+        }
+        for (unended, committed) in std::mem::take(&mut model.ended) {
+            let fate = model.fate(&unended);
+            let is_right = matches!(fate, Fate::Ended { commit, .. } if commit == committed);
+            assert!(
+                is_right || fate == Fate::Unclear,
+                "seed {seed}: {fate:?} for {unended:?}"
+            );
+            (asked, told) = (asked + 1, told + u32::from(is_right));
+        }
+    }
+    assert!(3 * told > asked, "only {told} of {asked} outcomes are known");
+}

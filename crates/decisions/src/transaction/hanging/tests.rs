@@ -1,0 +1,552 @@
+//! What a coordinator says about open transactions, and how it fences their producers.
+
+use super::*;
+use crate::transaction::records::Record;
+use crate::transaction::testing::{Driver, with_transaction_version};
+use crate::transaction::{Command, Reply, SHARED_EPOCH};
+use ottla_base::machine::Machine;
+use ottla_base::types::NO_TIMESTAMP;
+
+const LOST: Fate = Fate::Ended {
+    commit: false,
+    epoch: 1,
+};
+
+#[test]
+fn a_prepared_transaction_keeps_its_epoch_and_its_producer_is_fenced_afterwards() {
+    let mut driver = Driver::new();
+    let first = driver.begin("x", None).unwrap();
+    driver.add("x", first, &[0], OWN_EPOCHS);
+    let next = driver.end("x", first, true, OWN_EPOCHS).unwrap();
+    driver.reload();
+    driver.run(Command::Fence(next));
+    let epochs: Vec<_> = driver.settle().iter().map(|marker| marker.producer.epoch).collect();
+    assert_eq!(epochs, [next.epoch]);
+    assert_eq!(driver.add("x", next, &[1], OWN_EPOCHS), ErrorCode::ProducerFenced);
+    let later = Producer {
+        epoch: next.epoch + 1,
+        ..next
+    };
+    let fate = fate(&mut driver, later, 1, None);
+    assert!(matches!(fate, Fate::Ended { commit: false, .. }), "{fate:?}");
+    assert!(driver.end("x", later, true, OWN_EPOCHS).is_err());
+}
+
+/// A coordinator whose log has these records, with a gap after the first one.
+fn loaded_with_gap(records: impl IntoIterator<Item = Transaction>) -> Transactions {
+    let mut machine = Transactions::new();
+    for (place, transaction) in records.into_iter().enumerate() {
+        if place == 1 {
+            machine.note_gap();
+        }
+        machine.apply(&Record {
+            transactional_id: "x".into(),
+            transaction: Some(transaction),
+            version: 1,
+            is_taken: false,
+        });
+    }
+    machine
+}
+
+#[test]
+fn a_transaction_whose_records_were_compacted_away_is_not_taken_for_an_aborted_one() {
+    let begun = Transaction::new(7, 1_000).with_next_epoch(None, 1_000, 0).unwrap();
+    let unended = without_marker(begun.producer, NO_TIMESTAMP);
+    let committed = Fate::Ended { commit: true, epoch: 1 };
+    let ended = |commit| begun.prepared(commit, OWN_EPOCHS, None, 5).completed(5);
+    for (mut last, epoch, expected) in [
+        (ended(true), 1, committed),
+        (ended(true), 2, Fate::Unclear),
+        (ended(false), 2, Fate::Unclear),
+        (begun.with_next_epoch(None, 1_000, 5).unwrap(), 2, Fate::Unclear),
+    ] {
+        last.producer.epoch = epoch;
+        assert_eq!(loaded_with_gap([begun.clone(), last]).fate(&unended), expected);
+    }
+}
+
+#[test]
+fn a_transaction_in_a_gap_does_not_get_the_outcome_of_those_around_it() {
+    let begun = Transaction::new(7, 1_000).with_next_epoch(None, 1_000, 0).unwrap();
+    let [first, second] = [1, 4].map(|epoch| {
+        let mut commit = begun.prepared(true, OWN_EPOCHS, None, 0);
+        commit.partitions.entry("t".into()).or_default().insert(0);
+        (commit.producer.epoch, commit.started) = (epoch, epoch.into());
+        commit
+    });
+    let unended = without_marker(Producer { id: 7, epoch: 1 }, NO_TIMESTAMP);
+    let last = second.completed(5);
+    assert_eq!(loaded_with_gap([first, second, last]).fate(&unended), Fate::Unclear);
+}
+
+/// The coordinator's answers for two partitions.
+fn fates(driver: &mut Driver, producer: Producer) -> [Fate; 2] {
+    let unended = without_marker(producer, driver.world.now);
+    [0, 1].map(|partition| {
+        ask(
+            driver,
+            Unended {
+                partition,
+                ..unended.clone()
+            },
+        )
+    })
+}
+
+fn fate(driver: &mut Driver, producer: Producer, partition: PartitionId, last_marker: Option<Timestamp>) -> Fate {
+    let unended = Unended {
+        partition,
+        last_marker,
+        ..without_marker(producer, NO_TIMESTAMP)
+    };
+    ask(driver, unended)
+}
+
+fn ask(driver: &mut Driver, unended: Unended) -> Fate {
+    match driver.run(Command::Fate(unended)) {
+        Reply::Fate(fate) => fate,
+        _ => panic!("no fate"),
+    }
+}
+
+#[test]
+fn the_coordinator_reports_whether_an_open_transaction_is_hanging() {
+    for commit in [true, false] {
+        let mut driver = Driver::new();
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], OWN_EPOCHS);
+        assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unknown]);
+        let next = driver.end("x", producer, commit, OWN_EPOCHS).unwrap();
+        let ended = Fate::Ended { commit, epoch: 1 };
+        driver.reload();
+        assert_eq!(fates(&mut driver, producer), [Fate::Pending, ended]);
+        driver.settle();
+        assert_eq!(fates(&mut driver, producer), [ended; 2]);
+        driver.add("x", next, &[0], OWN_EPOCHS);
+        assert_eq!(fates(&mut driver, producer), [ended; 2], "before the next marker");
+        driver.end("x", next, true, OWN_EPOCHS).unwrap();
+        driver.settle();
+        driver.reload();
+        assert_eq!(fates(&mut driver, producer), [ended; 2], "the log tells");
+        driver.compact();
+        driver.reload();
+        assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2], "it does not any more");
+    }
+}
+
+#[test]
+fn the_last_abort_in_a_compacted_log_does_not_hide_an_earlier_commit_of_its_epoch() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    driver.world.image = with_transaction_version(OWN_EPOCHS);
+    driver.add("x", producer, &[1], SHARED_EPOCH);
+    driver.sleep(3_600_000);
+    driver.settle();
+    driver.compact();
+    driver.reload();
+    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+}
+
+#[test]
+fn the_hanging_transaction_is_the_first_one_without_a_marker() {
+    for version in [SHARED_EPOCH, OWN_EPOCHS] {
+        let mut driver = Driver::new();
+        let mut producer = driver.begin("x", None).unwrap();
+        let mut decided = Vec::new();
+        for commit in [false, true, true, false] {
+            driver.add("x", producer, &[0], version);
+            driver.world.now += 10;
+            decided.push((producer, commit, driver.world.now));
+            producer = driver.end("x", producer, commit, version).unwrap();
+            driver.settle();
+        }
+        driver.reload();
+        // Another transaction is open in the same partition.
+        driver.add("x", producer, &[0], version);
+        driver.reload();
+        let now = driver.world.now;
+        for (producer, commit, at) in decided {
+            let found = fate(&mut driver, producer, 0, Some(at - 10));
+            let is_right = matches!(found, Fate::Ended { commit: found, .. } if found == commit);
+            assert!(is_right, "version {version}, {producer:?}: {found:?}");
+        }
+        assert_eq!(fate(&mut driver, producer, 0, Some(now)), Fate::Pending, "{version}");
+    }
+}
+
+#[test]
+fn open_transactions_are_not_confused_with_transactions_that_ended_earlier() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    let decided = driver.world.now;
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    driver.settle();
+    driver.world.now += 2 * 60_000;
+    driver.reload();
+    let committed = Fate::Ended { commit: true, epoch: 0 };
+    let mut found = Vec::new();
+    for is_current in [false, true] {
+        if is_current {
+            driver.add("x", producer, &[0], SHARED_EPOCH);
+            driver.reload();
+        }
+        // The partition has dropped the producer's state, or its topic was created again.
+        found.extend(
+            [decided, decided + 1_000, decided + 1_001].map(|began| ask(&mut driver, without_marker(producer, began))),
+        );
+    }
+    assert_eq!(found[..3], [committed, committed, Fate::Unclear]);
+    assert_eq!(found[3..], [committed, committed, Fate::Pending]);
+}
+
+#[test]
+fn old_record_timestamps_do_not_make_the_current_transaction_look_like_an_earlier_one() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.end("x", producer, false, SHARED_EPOCH).unwrap();
+    driver.settle();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.reload();
+    let now = driver.world.now;
+    for (began, is_first_of_epoch) in [(now, false), (now - 3_600_000, true)] {
+        let unended = Unended {
+            is_first_of_epoch,
+            ..without_marker(producer, began)
+        };
+        assert_eq!(ask(&mut driver, unended), Fate::Pending, "{began}");
+    }
+}
+
+#[test]
+fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    let now = driver.world.now;
+    assert_eq!(
+        fate(&mut driver, producer, 0, Some(now)),
+        Fate::Unclear,
+        "all in one millisecond"
+    );
+    assert_eq!(
+        fate(&mut driver, producer, 0, Some(now + 1)),
+        Fate::Unknown,
+        "a later marker"
+    );
+    assert_eq!(
+        ask(&mut driver, without_marker(producer, now + 600_000)),
+        Fate::Unclear,
+        "the producer's clock is ahead"
+    );
+}
+
+/// A coordinator whose log has one transaction of a producer with a shared epoch, committed in partition 0.
+fn reloaded_after_a_commit() -> (Driver, Producer) {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    driver.settle();
+    driver.reload();
+    (driver, producer)
+}
+
+#[test]
+fn a_committed_transaction_is_not_aborted_because_its_producer_goes_on_elsewhere() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+    driver.add("x", producer, &[1], SHARED_EPOCH);
+    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+}
+
+#[test]
+fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_producer_has_gone_on() {
+    let mut driver = Driver::new();
+    let first = driver.begin("x", None).unwrap();
+    driver.add("x", first, &[0], OWN_EPOCHS);
+    let mut producer = driver.end("x", first, false, OWN_EPOCHS).unwrap();
+    driver.settle();
+    driver.reload();
+    let second = producer;
+    for _ in 0..2 {
+        driver.add("x", producer, &[1], OWN_EPOCHS);
+        producer = driver.end("x", producer, true, OWN_EPOCHS).unwrap();
+        driver.settle();
+    }
+    assert_eq!(fate(&mut driver, first, 0, None), LOST);
+    assert_eq!(fate(&mut driver, second, 1, None), Fate::Unclear);
+}
+
+#[test]
+fn an_abort_in_the_millisecond_of_the_previous_marker_does_not_get_the_next_outcome() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    let last_marker = driver.world.now;
+    for commit in [false, true] {
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.world.now += 10;
+    }
+    driver.reload();
+    assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+}
+
+/// Ends one transaction for each outcome in partition 0, ten milliseconds apart. Returns their times.
+fn end_in_turn<const N: usize>(driver: &mut Driver, producer: Producer, commits: [bool; N]) -> [Timestamp; N] {
+    let times = commits.map(|commit| {
+        driver.world.now += 10;
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+        driver.settle();
+        driver.world.now
+    });
+    driver.reload();
+    times
+}
+
+#[test]
+fn a_quick_transaction_after_a_pause_has_written_the_marker_of_its_millisecond() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    let [aborted, _] = end_in_turn(&mut driver, producer, [false, true]);
+    let committed = Fate::Ended { commit: true, epoch: 0 };
+    assert_eq!(fate(&mut driver, producer, 0, Some(aborted)), committed);
+}
+
+#[test]
+fn offsets_do_not_get_the_outcome_of_an_older_transaction_that_their_partition_has_lost() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    let [aborted, committed] = end_in_turn(&mut driver, producer, [false, true]);
+    let unended = Unended {
+        last_marker: Some(aborted - 1),
+        has_broker_time: true,
+        ..without_marker(producer, committed)
+    };
+    assert_eq!(ask(&mut driver, unended), Fate::Ended { commit: true, epoch: 0 });
+}
+
+#[test]
+fn a_commit_is_not_taken_for_a_later_abort_by_the_coordinator() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    driver.world.image = with_transaction_version(OWN_EPOCHS);
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.sleep(3_600_000);
+    driver.settle();
+    driver.reload();
+    driver.begin("x", None).unwrap();
+    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+}
+
+#[test]
+fn a_producer_is_fenced_however_many_of_its_transactions_were_lost() {
+    for lost in 0..5 {
+        let mut driver = Driver::new();
+        let mut producer = driver.begin("x", None).unwrap();
+        driver.run(Command::Fence(producer));
+        producer.epoch += lost;
+        assert_eq!(driver.add("x", producer, &[0], OWN_EPOCHS), ErrorCode::ProducerFenced);
+    }
+}
+
+#[test]
+fn offsets_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    let decided = driver.world.now;
+    let committed = Fate::Ended { commit: true, epoch: 0 };
+    for last_marker in [NO_TIMESTAMP, decided - 1] {
+        for (began, expected) in [(decided, committed), (decided + 1, Fate::Unclear)] {
+            let unended = Unended {
+                last_marker: Some(last_marker),
+                has_broker_time: true,
+                ..without_marker(producer, began)
+            };
+            assert_eq!(ask(&mut driver, unended), expected);
+        }
+    }
+}
+
+fn without_marker(producer: Producer, last_batch: Timestamp) -> Unended {
+    Unended {
+        producer,
+        topic: "t".into(),
+        partition: 0,
+        last_marker: Some(NO_TIMESTAMP),
+        last_batch,
+        has_broker_time: false,
+        is_first_of_epoch: true,
+    }
+}
+
+#[test]
+fn the_outcome_is_unclear_if_it_depends_on_the_producers_clock() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    for commit in [true, false] {
+        driver.world.now += 2_000;
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+        driver.settle();
+    }
+    driver.reload();
+    let unended = without_marker(producer, driver.world.now);
+    assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+}
+
+#[test]
+fn records_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    // The topic was created again, and the coordinator has lost the next transaction.
+    let unended = Unended {
+        is_first_of_epoch: false,
+        ..without_marker(producer, driver.world.now + 1_000)
+    };
+    assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+}
+
+#[test]
+fn a_prepared_commit_is_finished_after_the_clock_was_set_back() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    driver.settle();
+    let last_marker = driver.world.now;
+    driver.world.now -= 2_000;
+    for _ in 0..2 {
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+        driver.reload();
+        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Pending);
+        driver.settle();
+        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+    }
+    let much_later = Some(last_marker + 2_000);
+    assert_eq!(fate(&mut driver, producer, 0, much_later), Fate::Unknown);
+}
+
+#[test]
+fn a_transaction_that_times_out_after_a_start_does_not_hide_how_the_previous_one_ended() {
+    for (version, epoch) in [(OWN_EPOCHS, 1), (SHARED_EPOCH, 0)] {
+        let mut driver = Driver::new();
+        driver.world.image = with_transaction_version(OWN_EPOCHS);
+        let first = driver.begin("x", None).unwrap();
+        driver.add("x", first, &[0], version);
+        let decided = driver.world.now;
+        let second = driver.end("x", first, true, version).unwrap();
+        driver.settle();
+        driver.add("x", second, &[0], version);
+        driver.world.now += 3_600_000;
+        driver.reload();
+        driver.sleep(5_000);
+        assert_eq!(driver.state("x"), "PrepareAbort");
+        let committed = Fate::Ended { commit: true, epoch };
+        assert_eq!(fate(&mut driver, first, 0, Some(decided - 1)), committed, "{version}");
+        assert_eq!(fate(&mut driver, second, 0, Some(decided)), Fate::Pending, "{version}");
+    }
+}
+
+#[test]
+fn endings_are_kept_only_while_they_are_needed() {
+    let (mut driver, _) = reloaded_after_a_commit();
+    assert_eq!(driver.machine.endings.len(), 1);
+    driver.run(Command::ForgetEndings);
+    assert!(driver.machine.endings.is_empty());
+}
+
+#[test]
+fn a_marker_that_is_sent_again_does_not_end_the_next_transaction() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    let started = driver.world.now;
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.world.now += 10;
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    // The coordinator's log has lost everything after PrepareCommit.
+    driver.reload();
+    assert_eq!(fate(&mut driver, producer, 0, Some(started + 10)), Fate::Unknown);
+    assert_eq!(fate(&mut driver, producer, 0, Some(started)), Fate::Pending);
+}
+
+#[test]
+fn a_producer_whose_transaction_was_aborted_without_its_coordinator_cannot_commit_the_rest() {
+    for version in [SHARED_EPOCH, OWN_EPOCHS] {
+        for state in ["CompleteCommit", "Ongoing", "PrepareCommit"] {
+            let mut driver = Driver::new();
+            let mut producer = driver.begin("x", None).unwrap();
+            driver.add("x", producer, &[0], version);
+            if state != "Ongoing" {
+                producer = driver.end("x", producer, true, version).unwrap();
+            }
+            if state == "CompleteCommit" {
+                driver.settle();
+            }
+            assert_eq!(driver.state("x"), state);
+            driver.run(Command::Fence(producer));
+            driver.settle();
+            assert_eq!(driver.add("x", producer, &[1], version), ErrorCode::ProducerFenced);
+            assert_eq!(driver.end("x", producer, true, version), Err(ErrorCode::ProducerFenced));
+            assert!(driver.begin("x", None).unwrap().epoch > producer.epoch + 1, "{state}");
+        }
+    }
+}
+
+#[test]
+fn setting_the_clock_back_does_not_confuse_transactions_with_earlier_ones() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    let mut last = 0;
+    for commit in [true, false] {
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        driver.end("x", producer, commit, SHARED_EPOCH).unwrap();
+        driver.settle();
+        last = driver.world.now;
+        driver.world.now -= 100;
+    }
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.reload();
+    assert_eq!(fate(&mut driver, producer, 0, Some(last)), Fate::Pending);
+}
+
+#[test]
+fn the_outcome_of_transactions_with_later_epochs_is_unknown() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], OWN_EPOCHS);
+    let later = Producer { epoch: 1, ..producer };
+    assert_eq!(fates(&mut driver, later), [Fate::Unknown; 2]);
+    driver.end("x", producer, false, OWN_EPOCHS).unwrap();
+    assert_eq!(fates(&mut driver, later), [Fate::Unknown; 2], "its marker is refused");
+    let stranger = Producer { id: 7, epoch: 0 };
+    assert_eq!(fates(&mut driver, stranger), [Fate::Unknown; 2]);
+}
+
+#[test]
+fn the_epoch_does_not_identify_transactions_before_transaction_version_2() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unclear]);
+    driver.settle();
+    assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2]);
+    driver.reload();
+    let committed = Fate::Ended { commit: true, epoch: 0 };
+    assert_eq!(
+        fates(&mut driver, producer),
+        [committed, Fate::Unknown],
+        "the log tells"
+    );
+    let now = driver.world.now;
+    for (last_marker, expected) in [
+        (Some(now - 1), committed),
+        (Some(now + 1), Fate::Unknown),
+        (None, Fate::Unclear),
+    ] {
+        let found = fate(&mut driver, producer, 0, last_marker);
+        assert_eq!(found, expected, "last marker: {last_marker:?}, now: {now}");
+    }
+    driver.compact();
+    driver.reload();
+    assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2], "it does not any more");
+    driver.begin("x", None).unwrap();
+    assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2]);
+}
