@@ -168,7 +168,7 @@ struct Broker {
     lifecycle: Arc<Lifecycle>,
     /// Set to true to end the background tasks in `chores`.
     stop_chores: watch::Sender<bool>,
-    chores: Tasks<()>,
+    chores: chores::Chores,
     /// Notified if a failed log dir could not be reported to the controller in time. The node then stops.
     cut_off: Arc<Notify>,
     groups: Arc<GroupCoordinators>,
@@ -260,7 +260,7 @@ impl Node {
     async fn stop(mut self) {
         let config = self.services.metadata.config();
         self.watching.iter().for_each(|watching| watching.is_open(false));
-        let epoch = match self.broker {
+        let stopped = match self.broker {
             Some(broker) => Some(broker.stop(config.controlled_shutdown_enable()).await),
             None => None,
         };
@@ -277,7 +277,8 @@ impl Node {
         if let Err(failure) = self.quorum.stop().await {
             error!("the metadata log was not closed: {failure}");
         }
-        let Some(epoch) = epoch else { return };
+        let Some((epoch, flush_timers)) = stopped else { return };
+        drop(flush_timers);
         let (dirs, now) = (
             self.services.partitions.hosting.dirs.clone(),
             self.services.process.clock.now(),
@@ -344,10 +345,10 @@ impl Broker {
     }
 
     /// Stops the broker. If `hands_over`, a controlled shutdown first moves its leaderships to other brokers. Returns
-    /// the broker epoch for the clean shutdown file.
-    async fn stop(mut self, hands_over: bool) -> i64 {
+    /// the broker epoch for the clean shutdown file, and the tasks that must run on until the listeners are closed.
+    async fn stop(mut self, hands_over: bool) -> (i64, Tasks<()>) {
         self.stop_chores.send_replace(true);
-        while self.chores.join_next().await.is_some() {}
+        while self.chores.until_stop.join_next().await.is_some() {}
         let epoch = self.lifecycle.broker_epoch();
         if let Some(lifecycle) = Arc::into_inner(self.lifecycle) {
             if hands_over {
@@ -360,7 +361,7 @@ impl Broker {
         self.groups.stop();
         self.transactions.stop();
         self.shares.stop();
-        epoch
+        (epoch, self.chores.flush_timers)
     }
 }
 

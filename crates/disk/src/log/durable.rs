@@ -160,13 +160,13 @@ impl Log {
             let tail = self.tail();
             (tail.end_offset, tail.segment)
         };
-        let waited = now.saturating_sub(self.last_flush.load(Ordering::Relaxed));
-        let due = if waited >= self.settings().flush_ms {
-            end
-        } else {
-            active
-        };
+        let due = if self.has_waited_for_flush(now) { end } else { active };
         (due > self.recovery_point()).then_some(due)
+    }
+
+    /// Whether `flush.ms` has passed since the last flush.
+    pub(super) fn has_waited_for_flush(&self, now: Timestamp) -> bool {
+        now.saturating_sub(self.last_flush.load(Ordering::Relaxed)) >= self.settings().flush_ms
     }
 
     /// Closes the log for a clean shutdown: trims its files, writes a producer snapshot and flushes everything. Later

@@ -86,6 +86,17 @@ impl LogDirs {
         })
     }
 
+    /// Flushes the logs in this dir whose `flush.ms` has passed. It does not wait for the full segments of other logs.
+    pub fn flush_by_time(&self, dir: &Arc<Dir>, now: Timestamp) -> Vec<FailedDir> {
+        self.each(|Hosted { log, dir: own, .. }| {
+            let is_due = Arc::ptr_eq(own, dir) && log.has_waited_for_flush(now);
+            match is_due.then(|| log.flush_due(now)).flatten() {
+                Some(up_to) => log.flush(up_to, now),
+                None => Ok(()),
+            }
+        })
+    }
+
     pub fn expire_producers(&self, now: Timestamp) {
         self.all().iter().for_each(|hosted| hosted.log.expire_producers(now));
     }

@@ -14,6 +14,14 @@ use ottla_disk::log::FailedDir;
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc, watch};
 
+/// The background tasks of a broker.
+pub struct Chores {
+    /// These end before the broker hands over its partitions.
+    pub until_stop: Tasks<()>,
+    /// These run until they are dropped, which must not happen while clients can still write.
+    pub flush_timers: Tasks<()>,
+}
+
 /// Starts all background tasks. `cut_off` is notified if a failed log dir could not be reported to any controller in
 /// time. The caller ends the tasks through `stop` and then joins them. If a task that is wrapped in
 /// `critical_task::watch` panics, the node ends.
@@ -24,10 +32,11 @@ pub fn start(
     stop: watch::Receiver<bool>,
     cut_off: Arc<Notify>,
     hanging: OpenTransactions,
-) -> Tasks<()> {
+) -> Chores {
     let mut chores = Tasks::new();
     // The tasks that work on logs report a failed log dir here, and `failures::run` tells the controller.
     let (failed, failures) = mpsc::channel::<FailedDir>(16);
+    let flush_timers = flush_timers(hosting, services, &failed);
     maintain_logs(&mut chores, hosting, services, failed, &stop);
     let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
     let epoch = lifecycle.shared_epoch();
@@ -65,7 +74,20 @@ pub fn start(
         "what the controller is told of failed log dirs",
         failures,
     ));
-    chores
+    Chores {
+        until_stop: chores,
+        flush_timers,
+    }
+}
+
+fn flush_timers(hosting: &Arc<Hosting>, services: &Services, failed: &mpsc::Sender<FailedDir>) -> Tasks<()> {
+    let mut timers = Tasks::new();
+    for dir in hosting.dirs.dirs() {
+        let (config, clock) = (services.metadata.config(), services.process.clock.clone());
+        let timer = flushing::by_time(hosting.clone(), dir.clone(), config, clock, failed.downgrade());
+        timers.spawn(critical_task::watch("the flushing of logs by time", timer));
+    }
+    timers
 }
 
 /// Starts the tasks that work on logs. They send log dirs that fail to `failed`.
@@ -88,14 +110,13 @@ fn maintain_logs(
         stop.clone(),
     );
     chores.spawn(critical_task::watch("what logs need now and then", housekeeping));
-    let flushing = flushing::run(
+    let flushing = flushing::full_segments(
         hosting.clone(),
-        config(),
         services.process.clock.clone(),
         failed.clone(),
         stop.clone(),
     );
-    chores.spawn(critical_task::watch("the flushing of logs", flushing));
+    chores.spawn(critical_task::watch("the flushing of full segments", flushing));
     for dir in hosting.dirs.dirs() {
         let probing = probing::run(
             hosting.clone(),

@@ -1,48 +1,106 @@
-//! Flushes segments soon after they are full, and writes the new recovery point to the checkpoint. Also flushes logs whose
-//! `flush.ms` has passed.
+//! Flushes segments soon after they are full, and logs whose `flush.ms` has passed.
 //!
-//! Otherwise recovery after a crash would read everything that the broker has written since its start. This has a task
-//! of its own, because flushing a large segment takes seconds and nothing else should wait for it. Neither should a
-//! flush wait for moves or retention.
+//! Both have tasks of their own, because flushing a large segment takes seconds and nothing else should wait for it. Neither
+//! should a flush wait for moves or retention.
 
 use crate::chores::housekeeping::tell_failed;
 use crate::replication::hosting::Hosting;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::spawn_blocking;
-use ottla_disk::log::FailedDir;
+use ottla_disk::log::{Dir, FailedDir};
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
+/// Flushes full segments, and writes the new recovery points to the checkpoint. Otherwise recovery after a crash would read
+/// everything that the broker has written since its start.
+///
 /// Runs until `stop` changes. Log dirs that fail are sent to `failed`.
-pub async fn run(
+pub async fn full_segments(
     hosting: Arc<Hosting>,
-    config: Arc<BrokerConfig>,
     clock: SharedClock,
     failed: mpsc::Sender<FailedDir>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut due = clock.uptime() + config.log_initial_task_delay_ms();
     loop {
-        let has_rolled = tokio::select! {
-            () = hosting.dirs.sealed().notified() => true,
-            () = sleep(clock.uptime().until(due)) => false,
+        tokio::select! {
+            () = hosting.dirs.sealed().notified() => {}
             _ = stop.wait_for(|stopping| *stopping) => return,
         };
-        if !has_rolled {
-            due = clock.uptime() + config.log_flush_scheduler_interval_ms().max(1);
-        }
         let (dirs, now) = (hosting.dirs.clone(), clock.now());
         let flush = move || {
             let mut broken = dirs.flush(now);
-            if has_rolled {
-                broken.extend(dirs.checkpoint_recovery_points());
-            }
+            broken.extend(dirs.checkpoint_recovery_points());
             broken
         };
         // If this panics, the periodic tasks fail at the same log and report it.
         let broken = spawn_blocking(flush).await.unwrap_or_default();
         tell_failed(&hosting, broken, &failed).await;
+    }
+}
+
+/// Flushes the logs of one log dir whose `flush.ms` has passed. A slow disk does not delay the others.
+///
+/// This runs until it is aborted, because a broker still accepts records while it hands over its partitions. By then
+/// nobody listens to `failed`.
+pub async fn by_time(
+    hosting: Arc<Hosting>,
+    dir: Arc<Dir>,
+    config: Arc<BrokerConfig>,
+    clock: SharedClock,
+    failed: mpsc::WeakSender<FailedDir>,
+) {
+    let mut due = clock.uptime() + config.log_initial_task_delay_ms();
+    loop {
+        sleep(clock.uptime().until(due)).await;
+        due = clock.uptime() + config.log_flush_scheduler_interval_ms().max(1);
+        let (dirs, dir, now) = (hosting.dirs.clone(), dir.clone(), clock.now());
+        let broken = spawn_blocking(move || dirs.flush_by_time(&dir, now))
+            .await
+            .unwrap_or_default();
+        match failed.upgrade() {
+            Some(failed) => tell_failed(&hosting, broken, &failed).await,
+            None => broken.iter().for_each(|broken| hosting.lose(broken)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::clock::ManualClock;
+    use ottla_base::record::compress::Compression;
+    use ottla_base::record::{BatchBuilder, BatchSpec};
+    use ottla_base::system::{Instant, Scratch};
+    use ottla_base::types::Uuid;
+    use ottla_disk::log::{Choice, FilePool, LogDirs, LogSettings};
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn flushing_by_time_starts_after_log_initial_task_delay_ms() {
+        let folder = Scratch::make().unwrap();
+        let dirs = LogDirs::lock(&[folder.path().join("one")], FilePool::new(50), Box::new(|| [1; 16])).unwrap();
+        let settings = Arc::new(LogSettings {
+            flush_ms: 0,
+            ..LogSettings::default()
+        });
+        let log = dirs
+            .get_or_create(("t", 0), Uuid::ONE, Choice::FewestLogs, settings, 0)
+            .unwrap();
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.push(0, None, None, &[]);
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        let clock = Arc::new(ManualClock::at(1));
+        let hosting = Arc::new(Hosting::new(1, Arc::new(dirs), clock.clone()));
+        let config = Arc::new(crate::quorum::testing::config(&[("log.initial.task.delay.ms", "50")]));
+        let began = Instant::now();
+        let (dir, failed) = (hosting.dirs.dirs()[0].clone(), mpsc::channel(1).0);
+        tokio::spawn(by_time(hosting, dir, config, clock, failed.downgrade()));
+        while log.recovery_point() == 0 {
+            assert!(began.elapsed() < Duration::from_secs(60), "the log is not flushed");
+            sleep(Duration::from_millis(1)).await;
+        }
+        assert!(began.elapsed() >= Duration::from_millis(50));
     }
 }
