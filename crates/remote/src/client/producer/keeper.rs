@@ -32,7 +32,7 @@ pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
                 state.renew();
             }
             let unknown = state.topics.values().any(|topic| topic.is_unknown());
-            let leaderless = state.queues.iter().any(|queue| queue.leader.is_none());
+            let leaderless = state.lacks_leader();
             let old = learned.is_some_and(|at| at.elapsed() > shared.settings.metadata_max_age);
             // Missing metadata is asked for at most once per retry backoff.
             let recent = learned.is_some_and(|at| at.elapsed() < shared.settings.retry_backoff);

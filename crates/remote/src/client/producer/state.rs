@@ -52,6 +52,9 @@ pub struct SendState {
 pub struct Topic {
     /// Indexes in `SendState::queues`, by partition.
     queues: Vec<usize>,
+    /// Number of partitions. It is less than that of `queues` if the topic was created again with fewer. The other queues stay, because
+    /// that news may be outdated, and a new queue would repeat their sequence numbers.
+    count: usize,
     /// An error from the metadata. The next `send` to this topic returns and clears it.
     pub failure: Option<Failure>,
     /// Current partition for records without a key.
@@ -90,7 +93,7 @@ impl SendState {
         if let Some(failure) = topic.failure.take() {
             return Err(failure);
         }
-        if topic.queues.is_empty() {
+        if topic.is_unknown() {
             return Ok(Appended::NoTopic);
         }
         self.is_full = self.buffered + size > settings.buffer_memory;
@@ -98,7 +101,7 @@ impl SendState {
             return Ok(Appended::NoRoom);
         }
         let key = record.key.filter(|_| !settings.ignore_keys);
-        let count = topic.queues.len();
+        let count = topic.count;
         let partition = match (record.partition, key) {
             (Some(partition), _) if partition >= count => {
                 let name = record.topic;
@@ -124,6 +127,18 @@ impl SendState {
         Ok(Appended::Done(
             sender.and_then(|leader| self.senders.get(&leader).cloned()),
         ))
+    }
+
+    /// Whether a partition has no known leader. One that seems to be gone counts only while it has records to send.
+    pub fn lacks_leader(&self) -> bool {
+        let exists = |queue: &Queue| {
+            let place = usize::try_from(queue.partition).unwrap_or(usize::MAX);
+            self.topics.get(&queue.topic).is_some_and(|topic| place < topic.count)
+        };
+        let is_needed = |queue: &Queue| exists(queue) || queue.due(Duration::ZERO).is_some();
+        self.queues
+            .iter()
+            .any(|queue| queue.leader.is_none() && is_needed(queue))
     }
 
     pub fn wake_senders(&self) {
@@ -256,9 +271,8 @@ impl SendState {
         partitions.sort_by_key(|partition| partition.partition_index);
         // A topic that was created again may have fewer partitions.
         let first = topic.queues.first().and_then(|index| self.queues.get(*index));
-        if first.is_some_and(|queue| queue.leader_since.0 != told.topic_id) && partitions.len() < topic.queues.len() {
-            topic.queues.truncate(partitions.len());
-            topic.sticky = None;
+        if first.is_some_and(|queue| queue.leader_since.0 != told.topic_id) {
+            (topic.count, topic.sticky) = (0, None);
         }
         let mut has_news = false;
         for partition in partitions {
@@ -269,6 +283,7 @@ impl SendState {
             }
             let queue = topic.queues.get(place).and_then(|index| self.queues.get_mut(*index));
             let Some(queue) = queue else { continue };
+            topic.count = topic.count.max(place + 1);
             // A broker that is cut off from the controllers names old leaders. A new topic of the same name has lower epochs, too.
             let (id, epoch) = queue.leader_since;
             if id != Uuid::ZERO && id == told.topic_id && epoch > partition.leader_epoch {
@@ -286,7 +301,7 @@ impl SendState {
 impl Topic {
     /// Whether the topic's metadata is still missing.
     pub fn is_unknown(&self) -> bool {
-        self.queues.is_empty()
+        self.count == 0
     }
 
     /// Returns the partition for the next record without a key. It stays the same for about one batch, and is then
@@ -299,10 +314,10 @@ impl Topic {
                 let queue = self.queues.get(*place).and_then(|index| queues.get(*index));
                 queue.is_some_and(|queue| queue.leader.is_some())
             };
-            let led: Vec<usize> = (0..self.queues.len()).filter(has_leader).collect();
+            let led: Vec<usize> = (0..self.count).filter(has_leader).collect();
             let chance = by_chance();
             match led.len() {
-                0 => chance % self.queues.len().max(1),
+                0 => chance % self.count.max(1),
                 count => led.get(chance % count).copied().unwrap_or_default(),
             }
         });
@@ -317,4 +332,29 @@ fn by_chance() -> usize {
     // Without random numbers the partition is always the same, which is also correct.
     let _ = fill_by_chance(&mut bytes);
     usize::from_ne_bytes(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_schema::metadata_response::MetadataResponsePartition;
+
+    #[test]
+    fn outdated_metadata_with_fewer_partitions_does_not_replace_their_queues() {
+        let mut state = SendState::default();
+        state.topics.insert("t".into(), Topic::default());
+        for (id, count) in [(2, 3), (1, 1), (2, 3)] {
+            let partition = |partition_index| MetadataResponsePartition {
+                partition_index,
+                ..Default::default()
+            };
+            state.learn(&MetadataResponseTopic {
+                name: Some("t".into()),
+                topic_id: Uuid([id; 16]),
+                partitions: (0..count).map(partition).collect(),
+                ..Default::default()
+            });
+            assert_eq!((state.topics["t"].count, state.queues.len()), (count as usize, 3));
+        }
+    }
 }
