@@ -348,7 +348,7 @@ impl Broker {
     /// the broker epoch for the clean shutdown file, and the tasks that must run on until the listeners are closed.
     async fn stop(mut self, hands_over: bool) -> (i64, Tasks<()>) {
         self.stop_chores.send_replace(true);
-        while self.chores.until_stop.join_next().await.is_some() {}
+        while self.chores.reporting.join_next().await.is_some() {}
         let epoch = self.lifecycle.broker_epoch();
         if let Some(lifecycle) = Arc::into_inner(self.lifecycle) {
             if hands_over {
@@ -357,6 +357,8 @@ impl Broker {
                 lifecycle.fall_silent().await
             }
         }
+        // Only now, because a disk that hangs must not keep the partitions of other disks here.
+        while self.chores.working.join_next().await.is_some() {}
         // The coordinators write to logs, so they stop before the logs are closed.
         self.groups.stop();
         self.transactions.stop();

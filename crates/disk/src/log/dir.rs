@@ -71,6 +71,9 @@ pub struct Dir {
     pub(crate) last_stop: LastStop,
     is_backup: AtomicBool,
     pub(crate) extents: Extents,
+    /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
+    /// hangs does not block the logs of the others.
+    pub(crate) keeping: Mutex<()>,
     /// Content of each checkpoint file, as it was last read or written.
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
     /// Number of logs in this dir, including copies that are being made.
@@ -114,6 +117,7 @@ impl Dir {
             offline: AtomicBool::new(false),
             last_stop,
             extents,
+            keeping: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             failure: OnceLock::new(),
@@ -135,6 +139,7 @@ impl Dir {
             last_stop: LastStop::default(),
             is_backup: AtomicBool::new(false),
             extents: Extents::none(),
+            keeping: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             failure: OnceLock::new(),

@@ -33,8 +33,6 @@ pub struct LogDirs {
     attention: Arc<Notify>,
     sealed: Arc<Notify>,
     table: RwLock<Table>,
-    /// Held while offsets of all logs are collected for a checkpoint and written.
-    pub(crate) keeping: Arc<Mutex<()>>,
     /// Held while the lists of lost replicas are read and written again.
     pub(crate) listing_losses: Mutex<()>,
     pub(crate) random: Random,
@@ -102,7 +100,6 @@ impl LogDirs {
             attention: Arc::default(),
             sealed: Arc::default(),
             table: RwLock::default(),
-            keeping: Arc::default(),
             listing_losses: Mutex::default(),
             random,
             found: AtomicUsize::new(0),
@@ -267,7 +264,6 @@ impl LogDirs {
             attention: self.attention.clone(),
             kept: Some(Kept {
                 dir: Arc::downgrade(dir),
-                keeping: self.keeping.clone(),
                 sealed: self.sealed.clone(),
             }),
         }

@@ -10,7 +10,6 @@ use ottla_base::clock::ClockStep;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, Timestamp, Uuid};
-use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
@@ -251,7 +250,7 @@ impl LogDirs {
     /// Removes a log from the checkpoints before another log gets its name.
     pub(super) fn forget_namesake(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
         // Another thread may be collecting offsets for a checkpoint, and would write the old ones afterwards.
-        let _writing = self.keeping.lock();
+        let _writing = dir.keeping.lock();
         // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints again.
         let is_gone = |(topic, index): &TopicPartition| {
             *topic == log.0 && self.get(topic, *index).is_none() && !self.is_broken(topic, *index)
@@ -269,28 +268,23 @@ impl LogDirs {
             .collect()
     }
 
-    /// Collects one number of each log and calls `write` for each log dir. Only one thread does this at a time, so that
+    /// Collects one number of each log and calls `write` for each log dir. Only one thread at a time does this for a dir, so that
     /// old numbers never overwrite newer ones.
     fn write_offsets(
         &self,
         offset: OffsetOf,
         write: impl Fn(&Dir, Offsets) -> io::Result<()>,
     ) -> Vec<(Arc<Dir>, io::Result<()>)> {
-        let _writing = self.keeping.lock();
-        let mut offsets: HashMap<*const Dir, Offsets> = HashMap::new();
-        for hosted in self.all() {
-            if let Some(offset) = offset(&hosted) {
+        let write_dir = |dir: &Arc<Dir>| {
+            let _writing = dir.keeping.lock();
+            let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
+            let entry = |hosted: Hosted| {
                 let key = (hosted.log.topic().to_string(), hosted.log.partition());
-                offsets.entry(Arc::as_ptr(&hosted.dir)).or_default().insert(key, offset);
-            }
-        }
-        let online = self.dirs.iter().filter(|dir| dir.is_online());
-        online
-            .map(|dir| {
-                let offsets = offsets.remove(&Arc::as_ptr(dir)).unwrap_or_default();
-                (dir.clone(), write(dir, offsets))
-            })
-            .collect()
+                Some((key, offset(&hosted)?))
+            };
+            (dir.clone(), write(dir, here.filter_map(entry).collect()))
+        };
+        self.dirs.iter().filter(|dir| dir.is_online()).map(write_dir).collect()
     }
 
     /// Calls `act` for each log. If a log fails, its log dir goes offline.

@@ -50,13 +50,11 @@ pub struct LogLocation {
     pub kept: Option<Kept>,
 }
 
-/// The log dir whose checkpoints cover a log, and the lock that is held while offsets are collected for these
-/// checkpoints.
+/// The log dir whose checkpoints cover a log.
 #[derive(Clone)]
 pub struct Kept {
     /// Weak, so that the log dir is released when the broker stops, even if a fetch still reads from one of its logs.
     pub dir: Weak<Dir>,
-    pub keeping: Arc<Mutex<()>>,
     /// Notified when a segment is full and should be flushed soon.
     pub sealed: Arc<Notify>,
 }

@@ -16,8 +16,10 @@ use tokio::sync::{Notify, mpsc, watch};
 
 /// The background tasks of a broker.
 pub struct Chores {
-    /// These end before the broker hands over its partitions.
-    pub until_stop: Tasks<()>,
+    /// These use the `Lifecycle`, so they must have ended before the broker hands over its partitions.
+    pub reporting: Tasks<()>,
+    /// These may wait for a disk. They must have ended before the logs are closed.
+    pub working: Tasks<()>,
     /// These run until they are dropped, which must not happen while clients can still write.
     pub flush_timers: Tasks<()>,
 }
@@ -60,8 +62,9 @@ pub fn start(
         chores.spawn(forwarding);
     }
     chores.spawn(memory::run(stop.clone()));
-    let cordoned = tell_cordoned(services.clone(), lifecycle.clone(), stop);
-    chores.spawn(critical_task::watch(
+    let mut reporting = Tasks::new();
+    let cordoned = tell_cordoned(services.clone(), lifecycle.clone(), stop.clone());
+    reporting.spawn(critical_task::watch(
         "what the controller is told of log dirs",
         cordoned,
     ));
@@ -69,13 +72,14 @@ pub fn start(
     let metadata = absolute(current.metadata_log_dir());
     let patience = milliseconds(current.log_dir_failure_timeout_ms());
     let (dirs, lifecycle) = (hosting.dirs.clone(), lifecycle.clone());
-    let failures = failures::run(failures, dirs, metadata, lifecycle, patience, cut_off);
-    chores.spawn(critical_task::watch(
+    let failures = failures::run(failures, dirs, metadata, lifecycle, patience, cut_off, stop);
+    reporting.spawn(critical_task::watch(
         "what the controller is told of failed log dirs",
         failures,
     ));
     Chores {
-        until_stop: chores,
+        reporting,
+        working: chores,
         flush_timers,
     }
 }
@@ -84,7 +88,7 @@ fn flush_timers(hosting: &Arc<Hosting>, services: &Services, failed: &mpsc::Send
     let mut timers = Tasks::new();
     for dir in hosting.dirs.dirs() {
         let (config, clock) = (services.metadata.config(), services.process.clock.clone());
-        let timer = flushing::by_time(hosting.clone(), dir.clone(), config, clock, failed.downgrade());
+        let timer = flushing::by_time(hosting.clone(), dir.clone(), config, clock, failed.clone());
         timers.spawn(critical_task::watch("the flushing of logs by time", timer));
     }
     timers

@@ -42,14 +42,13 @@ pub async fn full_segments(
 
 /// Flushes the logs of one log dir whose `flush.ms` has passed. A slow disk does not delay the others.
 ///
-/// This runs until it is aborted, because a broker still accepts records while it hands over its partitions. By then
-/// nobody listens to `failed`.
+/// This runs until it is aborted, because a broker still accepts records while it hands over its partitions.
 pub async fn by_time(
     hosting: Arc<Hosting>,
     dir: Arc<Dir>,
     config: Arc<BrokerConfig>,
     clock: SharedClock,
-    failed: mpsc::WeakSender<FailedDir>,
+    failed: mpsc::Sender<FailedDir>,
 ) {
     let mut due = clock.uptime() + config.log_initial_task_delay_ms();
     loop {
@@ -59,10 +58,7 @@ pub async fn by_time(
         let broken = spawn_blocking(move || dirs.flush_by_time(&dir, now))
             .await
             .unwrap_or_default();
-        match failed.upgrade() {
-            Some(failed) => tell_failed(&hosting, broken, &failed).await,
-            None => broken.iter().for_each(|broken| hosting.lose(broken)),
-        }
+        tell_failed(&hosting, broken, &failed).await;
     }
 }
 
@@ -96,7 +92,7 @@ mod tests {
         let config = Arc::new(crate::quorum::testing::config(&[("log.initial.task.delay.ms", "50")]));
         let began = Instant::now();
         let (dir, failed) = (hosting.dirs.dirs()[0].clone(), mpsc::channel(1).0);
-        tokio::spawn(by_time(hosting, dir, config, clock, failed.downgrade()));
+        tokio::spawn(by_time(hosting, dir, config, clock, failed));
         while log.recovery_point() == 0 {
             assert!(began.elapsed() < Duration::from_secs(60), "the log is not flushed");
             sleep(Duration::from_millis(1)).await;

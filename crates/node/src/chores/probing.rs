@@ -31,7 +31,7 @@ pub async fn run(
         }
         if holds(Rule::ProbeIdleDisks) && dir.is_online() && has_replicated_partition(&hosting, &dir) {
             let (dirs, dir) = (hosting.dirs.clone(), dir.clone());
-            // The broker hands over its partitions only after this task has ended, so that must not wait for a disk that hangs.
+            // The broker closes its logs only after this task has ended, so that must not wait for a disk that hangs.
             let broken = tokio::select! {
                 broken = spawn_blocking(move || dirs.probe(&dir)) => broken.unwrap_or_default(),
                 _ = stop.wait_for(|stopping| *stopping) => return,
