@@ -8,6 +8,7 @@ mod holes;
 mod idle_disks;
 mod late_requests;
 mod lost_markers;
+mod moves;
 mod only_replicas;
 mod outage;
 mod outdated_configs;
@@ -84,6 +85,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         partitions::ALL,
         holes::ALL,
         idle_disks::ALL,
+        moves::ALL,
         late_requests::ALL,
         outdated_configs::ALL,
         coordinators::ALL,

@@ -13,6 +13,7 @@ use crate::log::read::ReadError;
 use crate::log::replica::Log;
 use crate::storage::{folder, replace};
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, Uuid};
 use std::path::Path;
 use std::sync::Arc;
@@ -238,6 +239,14 @@ impl LogDirs {
     /// Flushes the new log, then deletes the old one.
     pub fn finish_move(&self, moving: &Move, now: Timestamp) -> Result<(), Rejection> {
         let copy = &moving.copy;
+        // If the old folder returned after a power failure without its mark, it would be served while the new disk is offline.
+        // Errors do not stop the move, because logs are often moved away from a disk that fails.
+        let flush_names = |folder: &Path| {
+            if holds(Rule::FlushReplaced) {
+                let _ = replace::sync_folder(folder);
+            }
+        };
+        flush_names(&moving.log.log.path());
         copy.flush_as_replacement(now)?;
         // The old log may still be read, so its files are removed later.
         let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);
@@ -245,6 +254,8 @@ impl LogDirs {
         // the folder, no harm is done.
         self.doom(&moving.log, due)?;
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
+        // A full disk may have had no room for the mark.
+        flush_names(moving.log.dir.path());
         Ok(())
     }
 }

@@ -1,0 +1,44 @@
+//! Stories about only replicas that move between log dirs.
+
+use crate::configs::{TOPIC, set_config};
+use crate::log_dirs;
+use crate::movers::Mover;
+use crate::stories::{ALONE, Layout, Stage, Story, story};
+use crate::topics::NUMBERS;
+use ottla_base::system::simulated::disk;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+pub const ALL: &[Story] = &[story("old-folder-returns", Layout { log_dirs: 2, ..ALONE }, |stage| {
+    Box::pin(old_folder_returns(stage))
+})];
+
+/// The power fails just after a move, and the new disk is offline at the next start. The old folder must not be served.
+async fn old_folder_returns(stage: &Stage) {
+    let (dirs, mut mover) = (log_dirs::all(1), Mover::new(stage.history.clone()));
+    set_config(TOPIC, NUMBERS.name, "flush.messages", "1").await;
+    for _ in 0..6 {
+        for dir in &dirs {
+            sleep(Duration::from_secs(5)).await;
+            disk::flush_all(&stage.cluster.folder(1)).expect("a folder in memory can be read");
+            mover.move_to(1, dir, 1).await;
+            mover.await_moves(1).await;
+            for partition in NUMBERS.all_partitions() {
+                stage.write(partition, 2).await;
+            }
+        }
+        stage.cluster.lose_power(1).await;
+        log_dirs::fail(&dirs[1]).expect("a log dir that works");
+        stage.cluster.start(1);
+        for partition in NUMBERS.all_partitions() {
+            // The partition may be offline. If it accepts records, they must not replace earlier ones.
+            let _ = timeout(Duration::from_secs(3), stage.writer(partition).write(1)).await;
+        }
+        stage.cluster.stop(1).await;
+        log_dirs::put_back(&dirs[1]).expect("a log dir that has failed");
+        stage.cluster.start(1);
+        for partition in NUMBERS.all_partitions() {
+            stage.judge(partition).await;
+        }
+    }
+}
