@@ -513,7 +513,7 @@ impl Consumer {
 
     /// Forgets that this broker leads any partition, so that the leaders are looked up again.
     fn lose(&mut self, broker: NodeId) {
-        self.stale = true;
+        self.is_misled = true;
         for partition in &mut self.partitions {
             partition.leader = partition.leader.filter(|leader| *leader != broker);
         }
