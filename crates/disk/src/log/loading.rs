@@ -58,6 +58,8 @@ pub struct LoadReport {
     pub failed_dirs: Vec<(PathBuf, String)>,
     /// Logs in which records are missing or damaged.
     pub doubtful: Vec<(Uuid, PartitionId)>,
+    /// Logs that had a second folder, which was set aside.
+    pub found_twice: Vec<(Uuid, PartitionId)>,
     /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
     complete: HashMap<PathBuf, Range<Offset>>,
     /// The folders that have fewer bytes than when the last process ended.
@@ -436,6 +438,7 @@ impl LogDirs {
                     report.warnings.push(format!(
                         "{name} is there twice; the more recent log stays, and this one is set aside"
                     ));
+                    report.found_twice.push((loser.log.topic_id(), loser.log.partition()));
                     report.strays.extend(self.set_aside(&loser));
                 }
             }

@@ -145,7 +145,7 @@ impl Hosting {
         let mut report = self.dirs.load(&known, config.recovery_threads(), now);
         let adopted = self.adopt_orphans(image);
         self.await_offline_dirs(image);
-        let outdated = self.maybe_outdated(image);
+        let outdated = self.maybe_outdated(image, &report.found_twice);
         let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect();
         // A log that is known to lack records may be truncated already, and must not pass for one that is not.
         for replica in adopted
@@ -388,16 +388,21 @@ impl Hosting {
 
     /// Replicas whose log is in another log dir than the one on record, while that one is offline or gone. The log may
     /// be an old one, on a disk that was put back after the replica had been copied to another.
-    fn maybe_outdated(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+    ///
+    /// The same holds if it was `found_twice` and has other replicas, because its later leader epoch may never have been committed.
+    fn maybe_outdated(&self, image: &Image, found_twice: &[(Uuid, PartitionId)]) -> Vec<(Uuid, PartitionId)> {
         let online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
         let online: Vec<Uuid> = online.filter_map(|dir| dir.id()).collect();
-        let is_away = |dir: Uuid| !dir.is_reserved() && !online.contains(&dir);
-        let replicas = self.dirs.all().into_iter();
-        let replicas = replicas.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
-        let on_record = |(topic_id, index)| image.partition(topic_id, index)?.directory_of(self.node_id);
-        replicas
-            .filter(|replica| on_record(*replica).is_some_and(is_away))
-            .collect()
+        let found_twice = BTreeSet::from_iter(found_twice);
+        let outdated = self.dirs.all().into_iter().filter_map(|hosted| {
+            let replica = (hosted.log.topic_id(), hosted.log.partition());
+            let known = image.partition(replica.0, replica.1)?;
+            let on_record = known.directory_of(self.node_id).filter(|dir| !dir.is_reserved())?;
+            let had_rival = found_twice.contains(&replica) && known.replicas.len() > 1;
+            let is_outdated = !online.contains(&on_record) || (had_rival && hosted.dir.id() != Some(on_record));
+            is_outdated.then_some(replica)
+        });
+        outdated.collect()
     }
 
     /// Whether there is a log, even if it cannot be opened.
