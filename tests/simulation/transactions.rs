@@ -231,6 +231,31 @@ impl Transactional {
         self.end(&mut producer, true).await
     }
 
+    /// Commits one transaction with a record in each of these partitions. Returns it once it has succeeded.
+    pub async fn commit_in(&self, partitions: &[Partition], epochs: Epochs) -> Written {
+        let mut producer = self.producer(epochs);
+        'again: loop {
+            self.begin(&mut producer, LONG).await;
+            let value = format!("{}/{}", self.name, producer.epoch);
+            for partition in partitions {
+                if self
+                    .send(&mut producer, *partition, std::slice::from_ref(&value))
+                    .await
+                    .is_err()
+                {
+                    continue 'again;
+                }
+            }
+            if self.end(&mut producer, true).await.is_ok() {
+                return Written {
+                    records: Vec::from_iter(partitions.iter().map(|partition| (*partition, value.clone()))),
+                    offset: None,
+                    outcome: Outcome::Committed,
+                };
+            }
+        }
+    }
+
     /// Sends the first record of a transaction until it is acknowledged, with hardly a pause.
     async fn insist(&self, producer: &mut Producer, partition: Partition, value: &str) {
         let batch = batch(producer.spec(0), &[value.into()], None);

@@ -1,26 +1,34 @@
-//! A single node loses power again and again while producers write transactions. Its coordinators keep all their records, but
-//! the partitions lose their ends. No marker that the node writes again may have the wrong outcome.
-//!
-//! This story depends on its seed, and every twentieth seed plays it.
+//! Stories about a single node that loses transaction markers. No marker that it writes again may have the wrong outcome.
 
 use crate::configs::{TOPIC, set_config};
+use crate::damage::Damage;
 use crate::readers::read_all;
 use crate::repairs;
 use crate::stories::{ALONE, PATIENCE, Stage, Story, story};
 use crate::topics::{INTERNAL, PARTS};
 use crate::transactions::{Epochs, Transactional};
+use ottla_base::record::batch::batches;
 use ottla_base::system::simulated::{chance, disk, hosts};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+pub const ALL: &[Story] = &[
+    LOST_MARKERS,
+    story("commit-survives-in-one-partition", ALONE, |stage| {
+        Box::pin(commit_survives_in_one_partition(stage))
+    }),
+];
+
+/// This story depends on its seed, and every twentieth seed plays it.
 pub const LOST_MARKERS: Story = story("markers-lost-again-and-again", ALONE, |stage| {
     Box::pin(lose_markers(stage))
 });
 
 const POWER_FAILURES: usize = 12;
 
+/// The power fails again and again while producers write. The coordinators keep all their records, but the partitions lose their ends.
 async fn lose_markers(stage: &Stage) {
     let own = hosts::current().expect("the host of the clients");
     let (stop, stopping) = watch::channel(false);
@@ -68,4 +76,28 @@ async fn lose_power(stage: &Stage) {
     let longest_ms = [100, 100, 30_000][chance::below(3) as usize];
     sleep(Duration::from_millis(chance::below(longest_ms))).await;
     stage.cluster.start(1);
+}
+
+/// The coordinator loses a committed transaction, and so does one of its partitions. The other one keeps the marker.
+async fn commit_survives_in_one_partition(stage: &Stage) {
+    let mut transactions = Vec::new();
+    for (name, epochs) in [("shared", Epochs::Shared), ("own", Epochs::OnePerTransaction)] {
+        let partitions = [PARTS.partition(0), PARTS.partition(1 + transactions.len() as i32)];
+        let (name, history) = (name.to_owned(), stage.history.clone());
+        let producer = Transactional { name, history };
+        let written = producer.commit_in(&partitions, epochs).await;
+        transactions.push((producer.name, vec![written]));
+    }
+    sleep(Duration::from_millis(100)).await;
+    stage.fail_in_turn([1]).await;
+    stage.damage(Damage::MissingPartitions, 1, INTERNAL[1]);
+    for partition in [PARTS.partition(1), PARTS.partition(2)] {
+        let log = stage.cluster.folder(1).join(format!("{partition}/{:020}.log", 0));
+        let bytes = std::fs::read(&log).expect("the folder of a node that does not run");
+        let marker = batches(&bytes).last().expect("a marker").size();
+        std::fs::write(log, &bytes[..bytes.len() - marker]).expect("the folder of a node that does not run");
+    }
+    stage.cluster.start(1);
+    sleep(Duration::from_secs(10)).await;
+    repairs::judge(&transactions, &stage.history);
 }

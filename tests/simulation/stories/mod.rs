@@ -85,13 +85,14 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         partitions::ALL,
         holes::ALL,
         idle_disks::ALL,
+        lost_markers::ALL,
         moves::ALL,
         late_requests::ALL,
         outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,
         tools::ALL,
-        &[OUTAGE, FULL_STOP, RESIZING, LOST_MARKERS],
+        &[OUTAGE, FULL_STOP, RESIZING],
     ]
     .into_iter()
     .flatten()

@@ -87,17 +87,15 @@ struct Ending {
 }
 
 impl Ending {
-    /// Whether it had certainly ended before the open transaction began.
-    fn is_before(&self, unended: &Unended) -> bool {
-        let has_marker = |marker: Timestamp| self.decided <= marker && self.earlier_markers < marker;
-        unended.last_marker.is_some_and(has_marker) || (unended.has_broker_time && self.decided < unended.last_batch)
+    /// Whether the partition certainly has its marker, if its last one has this time.
+    fn is_marked(&self, last_marker: Timestamp) -> bool {
+        self.decided <= last_marker && self.earlier_markers < last_marker
     }
 
-    /// Whether it is certainly not before the open transaction. Times that are equal prove nothing.
-    fn is_not_before(&self, unended: &Unended) -> bool {
-        // The partition may have lost this transaction as a whole in an earlier power failure.
-        let is_too_old = self.decided.saturating_add(LARGEST_SKEW_MS) < unended.last_batch;
-        !is_too_old && self.decided > unended.last_marker.unwrap_or(unended.last_batch)
+    /// Whether it can be the open transaction. The partition may have lost it as a whole in an earlier power failure.
+    fn fits(&self, unended: &Unended) -> bool {
+        let skew = if unended.has_broker_time { 0 } else { LARGEST_SKEW_MS };
+        unended.last_batch <= self.decided.saturating_add(skew)
     }
 }
 
@@ -214,33 +212,30 @@ impl Endings {
         if has_whole_epoch && of_epoch.clone().all(|ending| is_epoch_over && !ending.commit) {
             return if_later_than_all;
         }
-        if !(has_whole_epoch || self.start.is_before(unended)) || !self.can_order(unended) {
+        let is_covered = has_whole_epoch || self.start.is_before(unended);
+        let Some(last_marker) = self.usable_marker(unended).filter(|_| is_covered) else {
             return Fate::Unclear;
-        }
-        // If a marker is missing, the open transaction may continue one that has ended.
-        let lacks_marker = |ending: &Ending| unended.last_marker.is_some_and(|marker| marker < ending.decided);
-        match of_epoch.clone().find(|ending| !ending.is_before(unended)) {
-            Some(ending) if ending.is_not_before(unended) => Fate::Ended {
+        };
+        match of_epoch.find(|ending| !ending.is_marked(last_marker)) {
+            // If it was decided in the marker's millisecond, that may be its own marker.
+            Some(ending) if ending.decided > last_marker && ending.fits(unended) => Fate::Ended {
                 commit: ending.commit,
                 epoch,
             },
             Some(_) => Fate::Unclear,
-            None if of_epoch.any(lacks_marker) => Fate::Unclear,
             None => if_later_than_all,
         }
     }
 
-    /// Whether the partition knows enough to place the open transaction among the others of its epoch.
-    fn can_order(&self, unended: &Unended) -> bool {
-        let has_place = match unended.last_marker {
-            _ if unended.has_broker_time => true,
-            // The partition may have dropped the producer's state, or may have been created again. So the timestamp has to fit, too.
-            Some(NO_TIMESTAMP) => {
-                unended.is_first_of_epoch && unended.last_batch >= self.start.began.saturating_sub(LARGEST_SKEW_MS)
-            }
-            marker => marker.is_some(),
-        };
-        let is_after = |from: Timestamp| unended.last_marker > Some(from.saturating_add(MARKER_DELAY_MS));
-        has_place && self.set_back_from.is_none_or(is_after)
+    /// The time of the partition's last marker, if that places the open transaction among the others of its epoch.
+    fn usable_marker(&self, unended: &Unended) -> Option<Timestamp> {
+        let marker = unended.last_marker?;
+        // Without a marker, the partition may have dropped the producer's state, or may have been created again.
+        let is_first =
+            unended.is_first_of_epoch && unended.last_batch >= self.start.began.saturating_sub(LARGEST_SKEW_MS);
+        let is_clock_good = self
+            .set_back_from
+            .is_none_or(|from| marker > from.saturating_add(MARKER_DELAY_MS));
+        (is_clock_good && (marker != NO_TIMESTAMP || is_first)).then_some(marker)
     }
 }

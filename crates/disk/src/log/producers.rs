@@ -70,6 +70,8 @@ pub struct Producer {
     /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if a snapshot does not
     /// tell.
     pub last_marker: Option<Timestamp>,
+    /// Epoch and timestamp of its last COMMIT marker, as far as that is known. A marker in a snapshot counts as one.
+    pub last_commit: Option<(ProducerEpoch, Timestamp)>,
     /// Time of the last append by the broker's clock. Used for expiry, because clients can send records with any
     /// timestamp.
     pub last_append: Timestamp,
@@ -84,6 +86,7 @@ impl Producer {
             coordinator_epoch: -1,
             txn_first_offset: None,
             last_marker: Some(NO_TIMESTAMP),
+            last_commit: None,
             last_append: 0,
         }
     }
@@ -454,6 +457,9 @@ fn end(mut change: Change, header: &BatchHeader, marker: EndMarker, judge: &Judg
     producer.coordinator_epoch = marker.coordinator_epoch;
     producer.last_timestamp = marker.timestamp;
     producer.last_marker = Some(marker.timestamp);
+    if marker.commit {
+        producer.last_commit = Some((header.producer_epoch, marker.timestamp));
+    }
     producer.last_append = judge.now;
     change.ended = producer.txn_first_offset.take().map(|first_offset| Ended {
         first_offset,
@@ -555,6 +561,8 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
             (_, ..=-1) => Some(entry.timestamp),
             _ => None,
         },
+        last_commit: (entry.coordinator_epoch >= 0 && entry.txn_first_offset < 0)
+            .then_some((entry.epoch, entry.timestamp)),
         last_append: now,
     };
     (entry.producer_id, producer)

@@ -36,6 +36,9 @@ use tokio::sync::Notify;
 /// The value of `held_below` while no transaction is held.
 const NOTHING_HELD: Offset = -1;
 
+/// For how many offsets a search reads the batch headers in one step.
+const OFFSETS_AT_ONCE: Offset = 1_000;
+
 /// Which replica a log belongs to, where its folder is, and what it shares with the other logs of its log dir.
 #[derive(Clone)]
 pub struct LogLocation {
@@ -215,6 +218,8 @@ pub struct ActiveProducer {
     pub txn_first_offset: Option<Offset>,
     /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if that is unknown.
     pub last_marker: Option<Timestamp>,
+    /// Epoch and timestamp of its last marker that may have been a COMMIT.
+    pub last_commit: Option<(ProducerEpoch, Timestamp)>,
 }
 
 impl Log {
@@ -624,7 +629,6 @@ impl Log {
     /// one.
     pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
         const MOST_BATCHES: usize = 50_000;
-        const OFFSETS_AT_ONCE: Offset = 1_000;
         let mut headers = Vec::new();
         for _ in 0..MOST_BATCHES {
             if headers.is_empty() {
@@ -639,6 +643,19 @@ impl Log {
             end = header.base_offset;
         }
         None
+    }
+
+    /// Whether all batches from `from` to just before `end` are there and can be read.
+    pub fn is_unbroken(&self, mut from: Offset, end: Offset) -> bool {
+        while from < end {
+            let headers = self.headers_between(from, end.min(from + OFFSETS_AT_ONCE));
+            let follow = |next, header: &BatchHeader| (header.base_offset == next).then(|| header.next_offset());
+            match headers.and_then(|headers| headers.iter().try_fold(from, follow)) {
+                Some(next) if next > from => from = next,
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// `None` if they cannot be read. If a gap reaches up to `end`, the batch after it is included.
@@ -845,5 +862,6 @@ fn active(id: ProducerId, producer: &Producer) -> ActiveProducer {
         coordinator_epoch: producer.coordinator_epoch,
         txn_first_offset: producer.txn_first_offset,
         last_marker: producer.last_marker,
+        last_commit: producer.last_commit,
     }
 }

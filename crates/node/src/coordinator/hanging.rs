@@ -5,7 +5,7 @@
 //! starts after a power failure or with damaged files.
 //!
 //! For each of them, the transaction coordinators on this broker are asked how it has ended, and the marker is written
-//! again. If no coordinator knows a transaction, its producer is fenced, and then it is aborted.
+//! again. If no coordinator knows a transaction, and no partition here shows that it was committed, its producer is fenced, and then it is aborted.
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -15,12 +15,13 @@ use crate::replication::replicas::Replicas;
 use crate::replication::transactions::{Ending, Proof};
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
+use ottla_base::record::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::transaction::{Fate, Producer, Unended};
 use ottla_disk::log::{ActiveProducer, Log};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -69,24 +70,39 @@ struct Open {
     may_lack_marker: bool,
     /// Its producer, if no coordinator knows the transaction. That producer may still be running.
     abandoned_by: Option<Producer>,
-    /// Timestamp of the producer's last marker, once it was searched in the log.
-    found_marker: OnceLock<Option<Timestamp>>,
+    /// Epoch and timestamp of its producer's latest COMMIT marker in any partition of this broker.
+    latest_commit: Option<(ProducerEpoch, Timestamp)>,
+    /// The result of `last_marker`, which may have to search the log.
+    last_marker: OnceLock<Option<Timestamp>>,
 }
 
 impl Open {
-    /// Timestamp of the producer's last marker, as `Unended::last_marker` needs it.
-    fn last_marker(&self, log: &Log, producer: &ActiveProducer) -> Option<Timestamp> {
-        // A snapshot that was taken during the transaction does not have that time. And if the producer's state was read
-        // from a compacted log, it may have that of an earlier marker.
-        let is_reliable = |time: &Timestamp| *time == NO_TIMESTAMP || !log.settings().batches.compacted;
-        let search = || {
-            let previous = may_take_long(|| log.previous_batch_of(self.producer_id, self.first_offset))?;
-            previous.is_control().then_some(previous.max_timestamp)
-        };
-        match producer.last_marker.filter(is_reliable) {
-            None if self.may_lack_marker && holds(Rule::FindLastMarker) => *self.found_marker.get_or_init(search),
-            known => known,
+    /// Timestamp of the producer's last marker, as `Unended::last_marker` needs it. `first` is the transaction's first batch.
+    fn last_marker(&self, log: &Log, producer: &ActiveProducer, first: &BatchHeader) -> Option<Timestamp> {
+        let is_damaged = log.has_lost_records();
+        // A damaged marker may have ended a part of what looks like one transaction.
+        if is_damaged && !log.is_unbroken(self.first_offset, self.last_offset + 1) {
+            return None;
         }
+        // The producer's state may have the time of an earlier marker, if it was read from a log with gaps.
+        let is_reliable = first.base_sequence == 0 && !is_damaged && !log.settings().batches.compacted;
+        match producer.last_marker {
+            Some(time) if time == NO_TIMESTAMP || is_reliable => return Some(time),
+            known if !self.may_lack_marker => return known,
+            None if !holds(Rule::FindLastMarker) => return None,
+            _ => {}
+        }
+        let previous = log.previous_batch_of(self.producer_id, self.first_offset)?;
+        // In another leader epoch the broker may have restarted, and lost the marker of a transaction without records here.
+        (previous.is_control() && previous.leader_epoch == first.leader_epoch).then_some(previous.max_timestamp)
+    }
+
+    /// Whether another partition may have the COMMIT marker of this transaction, although its coordinator has lost it.
+    fn may_be_committed(&self, unended: &Unended) -> bool {
+        let is_later = |time: Timestamp| time >= unended.last_batch && unended.last_marker < Some(time);
+        let own = unended.producer.epoch;
+        self.latest_commit
+            .is_some_and(|(epoch, time)| epoch > own || (epoch == own && is_later(time)))
     }
 }
 
@@ -134,6 +150,11 @@ impl Hanging {
         // A coordinator may find damage only while it loads. With other replicas, it loses nothing by that.
         if self.unreplicated_coordinators().is_empty() {
             open.retain(|open| open.may_lack_marker);
+        }
+        if !open.is_empty() {
+            let commits = latest_commits(&partitions);
+            open.iter_mut()
+                .for_each(|open| open.latest_commit = commits.get(&open.producer_id).copied());
         }
         self.partitions_of(&open)
             .for_each(|partition| partition.hold_transactions(true));
@@ -269,7 +290,11 @@ impl Hanging {
             },
             topic: partition.topic.clone(),
             partition: open.index,
-            last_marker: has_one_clock.then(|| open.last_marker(&log, &producer)).flatten(),
+            last_marker: first.filter(|_| has_one_clock).and_then(|first| {
+                *open
+                    .last_marker
+                    .get_or_init(|| may_take_long(|| open.last_marker(&log, &producer, &first)))
+            }),
             last_batch: producer.last_timestamp,
             has_broker_time: has_one_clock && (has_append_time || partition.topic == self.groups.topic()),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
@@ -283,13 +308,13 @@ impl Hanging {
             Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
             Ok(Fate::Unknown | Fate::Unclear) if self.unchanged(open).is_none() => Look::Over,
-            Ok(Fate::Unknown) => {
+            Ok(Fate::Unknown) if !open.may_be_committed(&unended) => {
                 open.abandoned_by = Some(unended.producer);
                 Look::Pending
             }
             Ok(Fate::Unclear) if !holds(Rule::ProveOutcomes) => self.end(open, false, producer.epoch),
             // It stays open. If the coordinator were asked again, it would know even less, and might take it for lost.
-            Ok(Fate::Unclear) => {
+            Ok(Fate::Unknown | Fate::Unclear) => {
                 warn!(
                     "{}-{}: the end of the transaction that producer {} began at offset {} may be lost, and its outcome is not known. If it stays open, see `ottla transactions find-hanging`",
                     partition.topic, partition.index, open.producer_id, open.first_offset
@@ -344,6 +369,18 @@ impl Hanging {
     }
 }
 
+/// Epoch and timestamp of each producer's latest COMMIT marker.
+fn latest_commits(partitions: &[Arc<Partition>]) -> HashMap<ProducerId, (ProducerEpoch, Timestamp)> {
+    let mut commits = HashMap::new();
+    for producer in partitions.iter().flat_map(|partition| partition.log().producers()) {
+        if let Some(commit) = producer.last_commit {
+            let latest = commits.entry(producer.producer_id).or_insert(commit);
+            *latest = commit.max(*latest);
+        }
+    }
+    commits
+}
+
 /// The open transactions of a partition.
 fn open_in(partition: &Partition) -> Vec<Open> {
     let log = partition.log();
@@ -358,7 +395,8 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
             abandoned_by: None,
-            found_marker: OnceLock::new(),
+            latest_commit: None,
+            last_marker: OnceLock::new(),
         });
     open.collect()
 }

@@ -65,7 +65,7 @@ impl Model {
         self.pause();
         self.driver.add("x", self.producer, &[partition], self.version);
         self.pause();
-        let written = (partition == 0).then(|| self.write());
+        let mut written = (partition == 0).then(|| self.write());
         self.pause();
         let (commit, times_out) = (self.chance.below(2) == 0, self.chance.below(8) == 0);
         if times_out {
@@ -73,9 +73,13 @@ impl Model {
         } else {
             self.producer = self.driver.end("x", self.producer, commit, self.version).unwrap();
         }
+        self.pause();
+        // A batch may arrive between the decision and the marker.
+        if let Some(written) = written.as_mut().filter(|_| self.chance.below(4) == 0) {
+            written.last_batch = self.driver.world.now;
+        }
         self.ended
             .extend(written.map(|written| (written, commit && !times_out)));
-        self.pause();
         let markers = self.driver.due(true);
         if partition == 0 {
             self.last_marker = self.driver.world.now;

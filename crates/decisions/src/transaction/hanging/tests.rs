@@ -321,7 +321,7 @@ fn offsets_do_not_get_the_outcome_of_an_older_transaction_that_their_partition_h
         has_broker_time: true,
         ..without_marker(producer, committed)
     };
-    assert_eq!(ask(&mut driver, unended), Fate::Ended { commit: true, epoch: 0 });
+    assert_eq!(ask(&mut driver, unended), Fate::Unclear);
 }
 
 #[test]

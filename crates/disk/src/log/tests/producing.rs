@@ -426,4 +426,5 @@ fn the_search_for_the_previous_batch_of_a_producer_ends_at_a_gap() {
             .map(|header| header.base_offset)
     };
     assert_eq!([4, 5, 6].map(found), [None, None, Some(2)]);
+    assert!(world.log.is_unbroken(2, 4) && !world.log.is_unbroken(0, 4));
 }
