@@ -22,8 +22,11 @@ async fn old_folder_returns(stage: &Stage) {
             sleep(Duration::from_secs(5)).await;
             disk::flush_all(&stage.cluster.folder(1)).expect("a folder in memory can be read");
             mover.move_to(1, dir, 1).await;
-            mover.await_moves(1).await;
             for partition in NUMBERS.all_partitions() {
+                // The next checkpoint would flush the old log dir, so there is no time to ask the broker.
+                while !dir.join(partition.to_string()).is_dir() {
+                    sleep(Duration::from_millis(1)).await;
+                }
                 stage.write(partition, 2).await;
             }
         }

@@ -92,10 +92,11 @@ impl Ending {
         self.decided <= last_marker && self.earlier_markers < last_marker
     }
 
-    /// Whether it can be the open transaction. The partition may have lost it as a whole in an earlier power failure.
+    /// Whether it can be the open transaction. If that is the first one of its epoch in the partition, no sequence number shows
+    /// whether the partition has lost or forgotten earlier ones.
     fn fits(&self, unended: &Unended) -> bool {
         let skew = if unended.has_broker_time { 0 } else { LARGEST_SKEW_MS };
-        unended.last_batch <= self.decided.saturating_add(skew)
+        !unended.is_first_of_epoch || unended.last_batch <= self.decided.saturating_add(skew)
     }
 }
 
@@ -135,23 +136,29 @@ impl Endings {
             self.set_back_from = self.set_back_from.max(Some(self.updated));
         }
         (self.epoch, self.updated) = (record.producer.epoch, record.updated);
-        let has_own_epoch = record.version >= OWN_EPOCHS;
-        match record.state {
-            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit if has_own_epoch => {
-                self.add_own_commit()
-            }
-            // An abort that raises the epoch needs no entry: whatever was not committed in an epoch that is over was aborted.
-            state if state.is_prepared() && !has_own_epoch => self.add_ending(record),
-            _ => {}
+        self.note_own_commit(record);
+        // An abort that raises the epoch needs no entry: whatever was not committed in an epoch that is over was aborted.
+        if record.state.is_prepared() && record.version < OWN_EPOCHS {
+            self.add_ending(record);
         }
         if is_complete(record) {
             self.completed = Some(record.updated);
+        } else if record.state == TransactionStatus::Empty && record.producer.epoch == 0 {
+            // A new producer id has no earlier markers.
+            self.completed = Some(NO_TIMESTAMP);
         }
     }
 
-    /// The record of the commit has the epoch after that of its transaction.
-    fn add_own_commit(&mut self) {
-        let committed = self.epoch.saturating_sub(1)..self.epoch;
+    fn note_own_commit(&mut self, record: &Transaction) {
+        let is_commit = matches!(
+            record.state,
+            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
+        );
+        if !is_commit || record.version < OWN_EPOCHS {
+            return;
+        }
+        // The record has the epoch after that of its transaction.
+        let committed = record.producer.epoch.saturating_sub(1)..record.producer.epoch;
         match self.own_commits.last_mut() {
             Some(last) if (last.start..=last.end).contains(&committed.start) => last.end = last.end.max(committed.end),
             _ => self.own_commits.push(committed),
@@ -174,8 +181,10 @@ impl Endings {
         }
     }
 
-    /// Notes a record that was written after the log was loaded. Endings are not collected then, because they would grow without limit.
+    /// Notes a record that was written after the log was loaded. Endings with a shared epoch are not collected then, because
+    /// they would grow without limit.
     pub(in crate::transaction) fn note_later(&mut self, record: &Transaction) {
+        self.note_own_commit(record);
         self.is_outdated |= match record.state {
             TransactionStatus::Ongoing | TransactionStatus::PrepareCommit => true,
             // If the transaction times out during the start, that only ends its epoch.
@@ -187,6 +196,11 @@ impl Endings {
         }
     }
 
+    /// Whether the producer has added partitions or ended a transaction since the log was loaded.
+    pub(in crate::transaction) fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
     /// How this open transaction has ended. `Fate::Unknown` means that it is later than all that have ended.
     pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
         let epoch = unended.producer.epoch;
@@ -194,22 +208,22 @@ impl Endings {
             commit,
             epoch: epoch.saturating_add(1),
         };
-        if self.own_commits.iter().any(|committed| committed.contains(&epoch)) {
-            return ended(true);
-        }
         let is_epoch_over = epoch < self.epoch;
-        let if_later_than_all = match is_epoch_over {
-            true => ended(false),
-            false if self.is_outdated => Fate::Unclear,
-            false => Fate::Unknown,
+        let has_own_commit = self.own_commits.iter().any(|committed| committed.contains(&epoch));
+        let if_later_than_all = match (has_own_commit || is_epoch_over, self.is_outdated) {
+            (true, _) => ended(has_own_commit),
+            (false, true) => Fate::Unclear,
+            (false, false) => Fate::Unknown,
         };
         let in_partition = self.partitions.get(&(unended.topic.clone(), unended.partition));
         let mut of_epoch = in_partition
             .into_iter()
             .flatten()
             .filter(|ending| ending.epoch == epoch);
+        // No order is needed if the epoch has no other transaction here, or if all were aborted.
         let has_whole_epoch = self.start.epoch <= epoch;
-        if has_whole_epoch && of_epoch.clone().all(|ending| is_epoch_over && !ending.commit) {
+        let is_aborted_too = |ending: &Ending| !ending.commit && if_later_than_all == ended(false);
+        if (has_whole_epoch || has_own_commit) && of_epoch.clone().all(is_aborted_too) {
             return if_later_than_all;
         }
         let is_covered = has_whole_epoch || self.start.is_before(unended);

@@ -82,8 +82,11 @@ impl Transactions {
     }
 
     /// Fences a producer that wrote with this epoch, if this coordinator knows it. Its transaction was aborted in some
-    /// partitions, so it must not go on and commit the rest.
+    /// partitions, so it must not go on and commit the rest. Fails if it has gone on already, because it may have committed it.
     pub(in crate::transaction) fn fence(&mut self, turn: &mut Turn<'_>, producer: Producer) -> Result<(), ErrorCode> {
+        if self.endings.get(&producer.id).is_some_and(Endings::is_outdated) {
+            return Err(ErrorCode::InvalidTxnState);
+        }
         // The producer may be several lost transactions further. And with the epoch of the abort marker, its EndTxn would look
         // like the repetition of a successful one.
         let epoch = skip_lost_epochs(producer.epoch).max(producer.epoch.saturating_add(2));

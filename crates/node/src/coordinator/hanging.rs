@@ -109,6 +109,9 @@ impl Open {
 /// The partitions with a transaction whose check came too early.
 type Waiting = BTreeSet<(Uuid, PartitionId)>;
 
+/// The producers that the check has fenced, each with the epoch that it had.
+type Fenced = BTreeSet<(ProducerId, ProducerEpoch)>;
+
 /// The transactions that were open when the broker started.
 pub struct OpenTransactions {
     hanging: Hanging,
@@ -185,13 +188,13 @@ impl Hanging {
     /// Checks the transactions again and again until all have ended. Producers are released after the first round in
     /// which no check came too early, or when the hold is overdue.
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>], is_overdue: &AtomicBool) {
-        let mut pause = FIRST_PAUSE;
+        let (mut pause, mut fenced) = (FIRST_PAUSE, Fenced::new());
         loop {
             let mut waiting = self.look_at_all(&mut open).await;
             let is_overdue = is_overdue.load(Ordering::Relaxed);
             // Only after the round, because a coordinator can tell less about a producer once it has fenced it.
             if waiting.is_empty() || is_overdue {
-                self.abort_abandoned(&mut open, &mut waiting).await;
+                self.abort_abandoned(&mut open, &mut waiting, &mut fenced).await;
             }
             if waiting.is_empty() || is_overdue {
                 let stays =
@@ -226,15 +229,22 @@ impl Hanging {
 
     /// Aborts the transactions that no coordinator knows. Each producer is fenced first: after a crash in between, it could
     /// otherwise go on, and commit the rest of its transaction.
-    async fn abort_abandoned(&self, open: &mut Vec<Open>, waiting: &mut Waiting) {
-        for transaction in std::mem::take(open) {
+    async fn abort_abandoned(&self, open: &mut Vec<Open>, waiting: &mut Waiting, fenced: &mut Fenced) {
+        for mut transaction in std::mem::take(open) {
             let look = match transaction.abandoned_by {
                 None => Look::Pending,
-                Some(producer) if self.transactions.fence(producer).await => {
+                Some(producer)
+                    if fenced.contains(&(producer.id, producer.epoch)) || self.transactions.fence(producer).await =>
+                {
+                    fenced.insert((producer.id, producer.epoch));
                     // The higher epoch fences the producer in this partition.
                     self.end(&transaction, false, producer.epoch.saturating_add(1))
                 }
-                Some(_) => Look::TooEarly,
+                // The producer may have gone on, so its coordinator is asked again.
+                Some(_) => {
+                    transaction.abandoned_by = None;
+                    Look::TooEarly
+                }
             };
             waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
             open.extend((look != Look::Over).then_some(transaction));

@@ -1,4 +1,4 @@
-//! What a coordinator says about open transactions, and how it fences their producers.
+//! Tests of the outcomes that a coordinator reports for open transactions, and of the fencing of their producers.
 
 use super::*;
 use crate::transaction::records::Record;
@@ -222,6 +222,10 @@ fn old_record_timestamps_do_not_make_the_current_transaction_look_like_an_earlie
 #[test]
 fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
     let (mut driver, producer) = reloaded_after_a_commit();
+    driver.add("x", producer, &[0], SHARED_EPOCH);
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    driver.settle();
+    driver.reload();
     let now = driver.world.now;
     assert_eq!(
         fate(&mut driver, producer, 0, Some(now)),
@@ -274,7 +278,25 @@ fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_produ
         driver.settle();
     }
     assert_eq!(fate(&mut driver, first, 0, None), LOST);
-    assert_eq!(fate(&mut driver, second, 1, None), Fate::Unclear);
+    assert_eq!(
+        fate(&mut driver, second, 1, None),
+        Fate::Ended { commit: true, epoch: 2 }
+    );
+}
+
+#[test]
+fn a_transaction_that_seemed_lost_is_not_given_up_if_its_producer_has_committed_it_since() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.add("x", producer, &[0], OWN_EPOCHS);
+    driver.reload();
+    assert_eq!(fate(&mut driver, producer, 1, None), Fate::Unknown);
+    driver.end("x", producer, true, OWN_EPOCHS).unwrap();
+    assert!(matches!(driver.run(Command::Fence(producer)), Reply::Refused(_)));
+    assert_eq!(
+        fate(&mut driver, producer, 1, None),
+        Fate::Ended { commit: true, epoch: 1 }
+    );
 }
 
 #[test]
