@@ -315,8 +315,14 @@ impl Client {
             .chain(told.filter(|address| !given.contains(address)))
             .cloned()
             .collect();
-        let first = self.turn.checked_rem(all.len()).unwrap_or(0);
-        all.rotate_left(first);
+        // A configured broker that the metadata no longer names may be cut off, so it is no better choice than the last one.
+        let is_named = |address: &Address| self.brokers.iter().any(|(_, named)| named == address);
+        let mut choices = all.len();
+        if self.turn > 0 && !self.brokers.is_empty() {
+            all.sort_by_key(|address| !is_named(address));
+            choices = all.partition_point(is_named);
+        }
+        all[..choices].rotate_left(self.turn.checked_rem(choices).unwrap_or(0));
         all.sort_by_key(|address| !self.open.iter().any(|(open, _)| open == address));
         all
     }

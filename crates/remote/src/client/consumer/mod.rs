@@ -422,6 +422,7 @@ impl Consumer {
                 .topics
                 .iter()
                 .find(|topic| topic.name.as_ref() == Some(&partition.topic));
+            let mut is_new_topic = false;
             if let Some(topic) = topic.filter(|topic| topic.error_code == 0)
                 && partition
                     .topic_id
@@ -429,12 +430,17 @@ impl Consumer {
                     .is_some_and(|id| id != topic.topic_id)
             {
                 // The epochs of a new topic begin again.
-                partition.read_epoch = -1;
+                (partition.read_epoch, is_new_topic) = (-1, true);
             }
             let found = topic.and_then(|topic| {
                 let mut partitions = topic.partitions.iter();
                 partitions.find(|found| found.partition_index == partition.index)
             });
+            // A broker that is cut off from the controllers names old leaders.
+            if !is_new_topic && found.is_some_and(|found| (0..partition.leader_epoch).contains(&found.leader_epoch)) {
+                self.is_misled = true;
+                continue;
+            }
             partition.leader = found.map(|found| found.leader_id).filter(|leader| *leader >= 0);
             self.stale |= partition.leader.is_none();
             if let Some(found) = found.filter(|found| found.leader_epoch != partition.leader_epoch) {

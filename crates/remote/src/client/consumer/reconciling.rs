@@ -73,7 +73,7 @@ impl Member {
                 Ok(target) => return Ok(Target::Have(target)),
                 Err(failure) => match failure.code {
                     ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.epoch.store(JOINS),
-                    ErrorCode::CoordinatorLoadInProgress | ErrorCode::UnknownTopicId => {}
+                    ErrorCode::CoordinatorLoadInProgress => {}
                     ErrorCode::UnsupportedVersion => return Err(Failure::new(failure.code, NOT_SUPPORTED)),
                     code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.forget_coordinator(),
                     _ => return Err(failure),
@@ -99,18 +99,11 @@ impl Member {
         let answer: ConsumerGroupHeartbeatResponse = ask(&mut link, &whole, patience).await?;
         Failure::check(answer.error_code, answer.error_message.as_deref())?;
         self.epoch.store(answer.member_epoch);
-        let target = answer
-            .assignment
-            .as_ref()
-            .map_or_else(|| Some(owned.clone()), |told| named(told, &names));
-        // The coordinator repeats the assignment only for a whole heartbeat, so the member tries again.
-        let Some(target) = target else {
+        let mut assigned = answer.assignment.iter().flat_map(|told| &told.topic_partitions);
+        let lacks_names = assigned.any(|topic| !names.contains_key(&topic.topic_id));
+        if lacks_names {
             client.prefer_another_broker();
-            return Err(Failure::new(
-                ErrorCode::UnknownTopicId,
-                "An assigned topic is not known yet.",
-            ));
-        };
+        }
         self.heart = Tasks::new();
         let heart = Heart {
             link,
@@ -120,9 +113,13 @@ impl Member {
             settings: Arc::clone(&self.settings),
             polled: Arc::clone(&self.polled),
             news: self.news.clone(),
+            lacks_names,
         };
         self.heart.spawn(heart.beat(interval_of(&answer)));
-        Ok(target)
+        Ok(match answer.assignment {
+            Some(assignment) => named(assignment, &names),
+            None => owned.clone(),
+        })
     }
 
     /// A heartbeat without changes.
@@ -200,14 +197,16 @@ async fn names(client: &mut Client, topics: &[CompactString]) -> Result<Names, F
     Ok(topics.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
 }
 
-/// Converts topic ids to names. `None` if the broker that was asked for the names does not know one of the topics.
-fn named(assignment: &Assignment, names: &Names) -> Option<Partitions> {
+/// Converts topic ids to names. Unknown topics are left out, and the next heartbeat tells the group that the member
+/// does not own them.
+fn named(assignment: Assignment, names: &Names) -> Partitions {
     let mut all = Partitions::new();
-    for topic in &assignment.topic_partitions {
-        let name = names.get(&topic.topic_id)?;
-        all.extend(topic.partitions.iter().map(|index| (name.clone(), *index)));
+    for topic in assignment.topic_partitions {
+        if let Some(name) = names.get(&topic.topic_id) {
+            all.extend(topic.partitions.iter().map(|index| (name.clone(), *index)));
+        }
     }
-    Some(all)
+    all
 }
 
 /// The heartbeat task. It ends when the consumer has to act: after a new assignment, an error, or too long without
@@ -220,6 +219,8 @@ struct Heart {
     settings: Arc<ConsumerSettings>,
     polled: Arc<Mutex<Instant>>,
     news: mpsc::Sender<News>,
+    /// Whether the assignment has a topic that the consumer's broker did not know.
+    lacks_names: bool,
 }
 
 impl Heart {
@@ -240,6 +241,10 @@ impl Heart {
                     interval = interval_of(&answer);
                     if answer.assignment.is_some() {
                         break;
+                    }
+                    // The coordinator repeats the assignment only for a whole heartbeat. If the queue is full, the next beat asks.
+                    if self.lacks_names {
+                        let _ = self.news.try_send(News::Group);
                     }
                 }
                 Some(Ok(answer)) if !is_retriable(ErrorCode::from_code(answer.error_code)) => break,

@@ -249,6 +249,8 @@ impl ShareConsumer {
             Some((session, answer))
         };
         let Some((session, answer)) = exchanging.await else {
+            // The broker that has named this leader may be cut off from the controllers.
+            self.client.prefer_another_broker();
             self.leaders = None;
             return Ok(true);
         };
