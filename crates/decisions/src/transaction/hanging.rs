@@ -14,7 +14,7 @@ use crate::transaction::transaction::{Transaction, skip_lost_epochs};
 use crate::transaction::turn::Turn;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, Timestamp};
+use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Timestamp};
 
 /// How a transaction that is open in a partition will end, as far as its coordinator knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,14 +90,18 @@ impl Transactions {
         // The producer may be several lost transactions further. And with the epoch of the abort marker, its EndTxn would look
         // like the repetition of a successful one.
         let epoch = skip_lost_epochs(producer.epoch).max(producer.epoch.saturating_add(2));
+        // The coordinator may have lost the record with which the producer got this id.
+        let mut prepared = self.due.iter().chain(&self.taken).filter_map(|id| self.known.get(id));
+        if self.by_producer(producer.id).is_none() && prepared.any(|known| known.next_producer_id == producer.id) {
+            self.fence_later(producer.id, epoch);
+        }
         let known = self.by_producer(producer.id);
         let Some((id, known)) = known.filter(|(_, known)| known.producer.epoch <= producer.epoch) else {
             return Ok(());
         };
         // With a higher epoch, the markers of the prepared transaction would also end later ones that were lost here.
         if known.state.is_prepared() && (known.version >= OWN_EPOCHS || known.producer.epoch < producer.epoch) {
-            let later = self.fenced_later.entry(producer.id).or_insert(epoch);
-            *later = epoch.max(*later);
+            self.fence_later(producer.id, epoch);
             return Ok(());
         }
         let (id, fenced) = (id.clone(), known.clone().fenced_with(epoch));
@@ -106,6 +110,12 @@ impl Transactions {
             return self.prepare(turn, &id, aborted);
         }
         turn.write(&id, fenced, false)
+    }
+
+    /// Gives a producer this epoch once its prepared transaction is complete.
+    fn fence_later(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
+        let later = self.fenced_later.entry(producer).or_insert(epoch);
+        *later = epoch.max(*later);
     }
 }
 

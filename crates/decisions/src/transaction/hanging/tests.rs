@@ -359,6 +359,21 @@ fn a_commit_is_not_taken_for_a_later_abort_by_the_coordinator() {
 }
 
 #[test]
+fn a_producer_is_fenced_if_the_record_with_its_new_producer_id_was_lost() {
+    let mut driver = Driver::new();
+    let mut last = driver.begin("x", None).unwrap();
+    last.epoch = ProducerEpoch::MAX - 1;
+    driver.machine.known.get_mut("x").unwrap().producer = last;
+    driver.add("x", last, &[0], OWN_EPOCHS);
+    let next = driver.end("x", last, true, OWN_EPOCHS).unwrap();
+    assert_ne!(next.id, last.id);
+    driver.reload();
+    driver.run(Command::Fence(next));
+    driver.settle();
+    assert_eq!(driver.add("x", next, &[1], OWN_EPOCHS), ErrorCode::ProducerFenced);
+}
+
+#[test]
 fn a_producer_is_fenced_however_many_of_its_transactions_were_lost() {
     for lost in 0..5 {
         let mut driver = Driver::new();
