@@ -3,7 +3,7 @@
 use crate::configs::{TOPIC, set_config};
 use crate::log_dirs;
 use crate::movers::Mover;
-use crate::stories::{ALONE, Layout, Stage, Story, story};
+use crate::stories::{ALONE, Layout, PATIENCE, Stage, Story, story};
 use crate::topics::NUMBERS;
 use ottla_base::system::simulated::disk;
 use std::time::Duration;
@@ -15,17 +15,22 @@ pub const ALL: &[Story] = &[story("old-folder-returns", Layout { log_dirs: 2, ..
 
 /// The power fails just after a move, and the new disk is offline at the next start. The old folder must not be served.
 async fn old_folder_returns(stage: &Stage) {
-    let (dirs, mut mover) = (log_dirs::all(1), Mover::new(stage.history.clone()));
+    let dirs = log_dirs::all(1);
     set_config(TOPIC, NUMBERS.name, "flush.messages", "1").await;
     for _ in 0..6 {
         for dir in &dirs {
             sleep(Duration::from_secs(5)).await;
             disk::flush_all(&stage.cluster.folder(1)).expect("a folder in memory can be read");
-            mover.move_to(1, dir, 1).await;
+            Mover::new(stage.history.clone()).move_to(1, dir, 1).await;
             for partition in NUMBERS.all_partitions() {
                 // The next checkpoint would flush the old log dir, so there is no time to ask the broker.
-                while !dir.join(partition.to_string()).is_dir() {
-                    sleep(Duration::from_millis(1)).await;
+                let moving = async {
+                    while !dir.join(partition.to_string()).is_dir() {
+                        sleep(Duration::from_millis(1)).await;
+                    }
+                };
+                if timeout(PATIENCE, moving).await.is_err() {
+                    return stage.history.waited_for(format_args!("{partition} does not move"));
                 }
                 stage.write(partition, 2).await;
             }
