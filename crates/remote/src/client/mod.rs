@@ -315,10 +315,10 @@ impl Client {
             .chain(told.filter(|address| !given.contains(address)))
             .cloned()
             .collect();
-        // A configured broker that the metadata no longer names may be cut off, so it is no better choice than the last one.
+        // A configured broker that the metadata no longer names may be cut off from the controllers, so it comes last.
         let is_named = |address: &Address| self.brokers.iter().any(|(_, named)| named == address);
         let mut choices = all.len();
-        if self.turn > 0 && !self.brokers.is_empty() {
+        if !self.brokers.is_empty() {
             all.sort_by_key(|address| !is_named(address));
             choices = all.partition_point(is_named);
         }
