@@ -23,6 +23,8 @@ pub async fn full_segments(
     failed: mpsc::Sender<FailedDir>,
     mut stop: watch::Receiver<bool>,
 ) {
+    // A crash may have left full segments unflushed.
+    hosting.dirs.sealed().notify_one();
     loop {
         tokio::select! {
             () = hosting.dirs.sealed().notified() => {}
