@@ -17,7 +17,9 @@ pub const ALL: &[Story] = &[story("old-folder-returns", Layout { log_dirs: 2, ..
 async fn old_folder_returns(stage: &Stage) {
     let dirs = log_dirs::all(1);
     set_config(TOPIC, NUMBERS.name, "flush.messages", "1").await;
-    for _ in 0..6 {
+    // Each roll would write a checkpoint, and so flush the old log dir.
+    set_config(TOPIC, NUMBERS.name, "segment.ms", "600000").await;
+    for _ in 0..8 {
         for dir in &dirs {
             sleep(Duration::from_secs(5)).await;
             disk::flush_all(&stage.cluster.folder(1)).expect("a folder in memory can be read");
@@ -32,7 +34,7 @@ async fn old_folder_returns(stage: &Stage) {
                 if timeout(PATIENCE, moving).await.is_err() {
                     return stage.history.waited_for(format_args!("{partition} does not move"));
                 }
-                stage.write(partition, 2).await;
+                stage.write_sized(partition, 1, 200, PATIENCE).await;
             }
         }
         stage.cluster.lose_power(1).await;
@@ -40,7 +42,7 @@ async fn old_folder_returns(stage: &Stage) {
         stage.cluster.start(1);
         for partition in NUMBERS.all_partitions() {
             // The partition may be offline. If it accepts records, they must not replace earlier ones.
-            let _ = timeout(Duration::from_secs(3), stage.writer(partition).write(1)).await;
+            stage.write_sized(partition, 1, 200, Duration::from_secs(3)).await;
         }
         stage.cluster.stop(1).await;
         log_dirs::put_back(&dirs[1]).expect("a log dir that has failed");
