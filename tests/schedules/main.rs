@@ -59,6 +59,11 @@ const MODELS: &[Model] = &[
         usual: 2_000,
     },
     Model {
+        name: "failed-flushes",
+        run: writers::fail_a_flush,
+        usual: 300,
+    },
+    Model {
         name: "truncations",
         run: truncations::run,
         usual: 500,

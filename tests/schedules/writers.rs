@@ -61,6 +61,18 @@ pub fn run(scene: &Scene) {
     assert_eq!(there, told.into_iter().map(|(sent, offset)| (offset, sent)).collect());
 }
 
+/// Two requests wait for the flush of a batch, and the disk loses it. Neither may be told that it is flushed.
+pub fn fail_a_flush(scene: &Scene) {
+    let partition = scene.partition(1, LogSettings::default());
+    partition.follow_metadata(&alone(1));
+    produce(&partition, 0);
+    ottla_base::system::fail_next_flush();
+    let flushes = [partition.clone(), partition].map(|partition| shuttle::thread::spawn(move || partition.flush(NOW)));
+    for flush in flushes {
+        assert!(flush.join().expect("it ends").is_err(), "lost records count as flushed");
+    }
+}
+
 /// Produces all batches and returns the acknowledged offsets.
 fn produce(partition: &Partition, producer: i64) -> Vec<(Sent, i64)> {
     let mut told = Vec::new();

@@ -46,7 +46,7 @@ pub use portable::portable_io;
 pub use real::*;
 // These names take precedence over the same names in `real`.
 #[cfg(feature = "schedules")]
-pub use scheduled::{Home, JoinHandle, Worker, spawn, spawn_blocking};
+pub use scheduled::{Home, JoinHandle, Worker, fail_next_flush, spawn, spawn_blocking};
 pub use scratch::Scratch;
 pub use service_manager::notify_service_manager;
 pub use shared_cells::SharedCells;

@@ -283,6 +283,8 @@ pub fn write_parts(stream: &TcpStream, parts: &[IoSlice<'_>]) -> io::Result<usiz
 
 /// Flushes a file's content to disk, and only the metadata that is needed to read it.
 pub fn sync_data(file: &File) -> io::Result<()> {
+    #[cfg(feature = "schedules")]
+    super::scheduled::take_flush_error()?;
     file.sync_data()
 }
 

@@ -71,6 +71,8 @@ pub enum Rule {
     HoldUntilChecked,
     /// That check looks for the producer's previous marker in the log if no snapshot tells its time.
     FindLastMarker,
+    /// After a failed flush no other one succeeds, not even one that was already waiting.
+    FailBeforeNextFlush,
     /// The old folder of a log that has moved to another log dir does not count as current after a power failure.
     FlushReplaced,
     /// A transaction whose marker was lost stays open if its coordinator cannot prove the outcome.

@@ -114,3 +114,20 @@ impl Worker {
         while ended.changed().await.is_ok() {}
     }
 }
+
+std::thread_local! {
+    /// All tasks of a schedule run on one real thread.
+    static FLUSH_FAILS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// Lets the next flush of a file's content fail. Later ones succeed, because Linux reports a failed write only once.
+pub fn fail_next_flush() {
+    FLUSH_FAILS.set(true);
+}
+
+pub(super) fn take_flush_error() -> std::io::Result<()> {
+    match FLUSH_FAILS.take() {
+        true => Err(rustix::io::Errno::IO.into()),
+        false => Ok(()),
+    }
+}

@@ -6,6 +6,7 @@ use crate::log::start;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, Timestamp};
 use std::io;
 use std::sync::Arc;
@@ -69,12 +70,16 @@ impl Log {
 
     /// Flushes everything below `up_to`. Only other flushes wait for it, not reads or appends.
     pub fn flush(&self, up_to: Offset, now: Timestamp) -> Result<(), Rejection> {
-        self.guarded(self.flush_files(up_to, now))
+        // One flush at a time: data that another thread is flushing is on disk only when that flush has returned.
+        let mut flushing = Some(self.flushing.lock());
+        let flushed = self.flush_files(up_to, now);
+        // The lock is held until the log is marked as failed, so that the next flush sees that.
+        flushing.take_if(|_| !holds(Rule::FailBeforeNextFlush));
+        self.guarded(flushed)
     }
 
+    /// The caller holds `flushing`.
     fn flush_files(&self, up_to: Offset, now: Timestamp) -> io::Result<()> {
-        // One flush at a time: data that another thread is flushing is on disk only when that flush has returned.
-        let _flushing = self.flushing.lock();
         if self.is_failed() {
             // The operating system reports a failed write only once. A second flush would succeed although data may be
             // lost.
@@ -188,7 +193,9 @@ impl Log {
         }
         self.snapshot_producers(&mut writer, end)?;
         drop(writer);
+        let flushing = self.flushing.lock();
         self.flush_files(end, now)?;
+        drop(flushing);
         // A follower has not flushed its log start offset, and after a clean stop the folder overrules the checkpoint.
         if segments
             .first()
