@@ -285,12 +285,21 @@ pub fn write_parts(stream: &TcpStream, parts: &[IoSlice<'_>]) -> io::Result<usiz
 pub fn sync_data(file: &File) -> io::Result<()> {
     #[cfg(feature = "schedules")]
     super::scheduled::take_flush_error()?;
-    file.sync_data()
+    file.sync_data().inspect_err(|_| forget_cached(file))
 }
 
 /// Flushes a file or directory to disk.
 pub fn sync_all(file: &File) -> io::Result<()> {
-    file.sync_all()
+    file.sync_all().inspect_err(|_| forget_cached(file))
+}
+
+/// Linux keeps pages that it could not write, and counts them as written. The next start would find intact records in
+/// them that are gone after a reboot. So they are dropped, and later reads show what the disk has.
+fn forget_cached(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
 }
 
 #[cfg(test)]

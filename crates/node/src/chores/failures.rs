@@ -10,11 +10,11 @@ use ottla_disk::log::{FailedDir, LogDirs};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tracing::error;
 
-/// Runs until `stop` changes. If the log dir `metadata` fails, the process ends. `cut_off` is
+/// Runs until the last sender of failures is dropped. If the log dir `metadata` fails, the process ends. `cut_off` is
 /// notified if the controller could not be told of a failure within `patience`.
 pub async fn run(
     mut failures: mpsc::Receiver<FailedDir>,
@@ -23,15 +23,9 @@ pub async fn run(
     lifecycle: Arc<Lifecycle>,
     patience: Duration,
     cut_off: Arc<Notify>,
-    mut stop: watch::Receiver<bool>,
 ) {
     let mut telling = Tasks::new();
-    loop {
-        let failed = tokio::select! {
-            biased;
-            Some(failed) = failures.recv() => failed,
-            _ = stop.wait_for(|stopping| *stopping) => return,
-        };
+    while let Some(failed) = failures.recv().await {
         let told = lifecycle.directories_failed(failed.dir.id().as_slice());
         if !dirs.dirs().iter().any(|dir| dir.is_online()) {
             error!("all log dirs are offline: nothing is left to serve");
