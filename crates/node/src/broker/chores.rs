@@ -31,7 +31,7 @@ pub fn start(
     hosting: &Arc<Hosting>,
     services: &Arc<Services>,
     lifecycle: &Arc<Lifecycle>,
-    stop: watch::Receiver<bool>,
+    mut stop: watch::Receiver<bool>,
     cut_off: Arc<Notify>,
     hanging: OpenTransactions,
 ) -> Chores {
@@ -72,7 +72,15 @@ pub fn start(
     let metadata = absolute(current.metadata_log_dir());
     let patience = milliseconds(current.log_dir_failure_timeout_ms());
     let (dirs, lifecycle) = (hosting.dirs.clone(), lifecycle.clone());
-    let failures = failures::run(failures, dirs, metadata, lifecycle, patience, cut_off, stop);
+    let failures = failures::run(failures, dirs, metadata, lifecycle, patience, cut_off);
+    // The flush timers outlive `stop`, and keep the channel open.
+    let failures = async move {
+        tokio::select! {
+            biased;
+            () = failures => {}
+            _ = stop.wait_for(|stopping| *stopping) => {}
+        }
+    };
     reporting.spawn(critical_task::watch(
         "what the controller is told of failed log dirs",
         failures,
