@@ -30,6 +30,8 @@ pub struct Endings {
     epoch: ProducerEpoch,
     /// The time of the producer's latest record.
     updated: Timestamp,
+    /// Whether the last record that was loaded is that of a prepared transaction.
+    was_prepared: bool,
     /// When all markers of the latest complete transaction had been written.
     completed: Option<Timestamp>,
     /// The latest time from which the clock was set back.
@@ -115,6 +117,7 @@ impl Endings {
             gaps,
             epoch: first.producer.epoch,
             updated: first.updated,
+            was_prepared: false,
             completed: None,
             set_back_from: None,
             own_commits: Vec::new(),
@@ -136,6 +139,7 @@ impl Endings {
             self.set_back_from = self.set_back_from.max(Some(self.updated));
         }
         (self.epoch, self.updated) = (record.producer.epoch, record.updated);
+        self.was_prepared = record.state.is_prepared();
         self.note_own_commit(record);
         // An abort that raises the epoch needs no entry: whatever was not committed in an epoch that is over was aborted.
         if record.state.is_prepared() && record.version < OWN_EPOCHS {
@@ -181,14 +185,15 @@ impl Endings {
         }
     }
 
-    /// Notes a record that was written after the log was loaded. Endings with a shared epoch are not collected then, because
-    /// they would grow without limit.
+    /// Notes a record that was written after the log was loaded. Endings are not collected then: they would grow without limit, and
+    /// a new transaction may have the epoch of one that was lost.
     pub(in crate::transaction) fn note_later(&mut self, record: &Transaction) {
-        self.note_own_commit(record);
         self.is_outdated |= match record.state {
             TransactionStatus::Ongoing | TransactionStatus::PrepareCommit => true,
             // If the transaction times out during the start, that only ends its epoch.
             TransactionStatus::PrepareAbort => record.producer.epoch == self.epoch,
+            // The commit of a lost transaction with a shared epoch looks like the repetition of the previous one.
+            TransactionStatus::CompleteCommit => !self.was_prepared,
             _ => false,
         };
         if !self.is_outdated {

@@ -549,20 +549,20 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
         offset_delta: entry.offset_delta,
         timestamp: entry.timestamp,
     };
+    let last_marker = match (entry.coordinator_epoch, entry.txn_first_offset) {
+        (..=-1, _) => Some(NO_TIMESTAMP),
+        // The producer has no open transaction, so its last batch was the marker.
+        (_, ..=-1) => Some(entry.timestamp),
+        _ => None,
+    };
     let producer = Producer {
         epoch: entry.epoch,
         batches: (entry.last_offset >= 0).then_some(last).into_iter().collect(),
         last_timestamp: entry.timestamp,
         coordinator_epoch: entry.coordinator_epoch,
         txn_first_offset: (entry.txn_first_offset >= 0).then_some(entry.txn_first_offset),
-        last_marker: match (entry.coordinator_epoch, entry.txn_first_offset) {
-            (..=-1, _) => Some(NO_TIMESTAMP),
-            // The producer has no open transaction, so its last batch was the marker.
-            (_, ..=-1) => Some(entry.timestamp),
-            _ => None,
-        },
-        last_commit: (entry.coordinator_epoch >= 0 && entry.txn_first_offset < 0)
-            .then_some((entry.epoch, entry.timestamp)),
+        last_marker,
+        last_commit: (entry.coordinator_epoch >= 0).then(|| (entry.epoch, last_marker.unwrap_or(NO_TIMESTAMP))),
         last_append: now,
     };
     (entry.producer_id, producer)

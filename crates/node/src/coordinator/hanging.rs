@@ -233,9 +233,7 @@ impl Hanging {
         for mut transaction in std::mem::take(open) {
             let look = match transaction.abandoned_by {
                 None => Look::Pending,
-                Some(producer)
-                    if fenced.contains(&(producer.id, producer.epoch)) || self.transactions.fence(producer).await =>
-                {
+                Some(producer) if fenced.contains(&(producer.id, producer.epoch)) || self.fence(producer).await => {
                     fenced.insert((producer.id, producer.epoch));
                     // The higher epoch fences the producer in this partition.
                     self.end(&transaction, false, producer.epoch.saturating_add(1))
@@ -249,6 +247,15 @@ impl Hanging {
             waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
             open.extend((look != Look::Over).then_some(transaction));
         }
+    }
+
+    /// Fences a producer, and flushes that record. Otherwise a second power failure could take it, and leave the abort marker.
+    async fn fence(&self, producer: Producer) -> bool {
+        let flush = |coordinator: &Arc<Partition>| {
+            let log = coordinator.log();
+            log.flush(log.end_offset(), self.clock.now()).is_ok()
+        };
+        self.transactions.fence(producer).await && may_take_long(|| self.unreplicated_coordinators().iter().all(flush))
     }
 
     /// The partition and the producer of a transaction, unless it has ended. If the producer has written something since

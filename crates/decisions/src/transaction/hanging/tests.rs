@@ -278,10 +278,7 @@ fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_produ
         driver.settle();
     }
     assert_eq!(fate(&mut driver, first, 0, None), LOST);
-    assert_eq!(
-        fate(&mut driver, second, 1, None),
-        Fate::Ended { commit: true, epoch: 2 }
-    );
+    assert_eq!(fate(&mut driver, second, 1, None), Fate::Unclear);
 }
 
 #[test]
@@ -293,10 +290,7 @@ fn a_transaction_that_seemed_lost_is_not_given_up_if_its_producer_has_committed_
     assert_eq!(fate(&mut driver, producer, 1, None), Fate::Unknown);
     driver.end("x", producer, true, OWN_EPOCHS).unwrap();
     assert!(matches!(driver.run(Command::Fence(producer)), Reply::Refused(_)));
-    assert_eq!(
-        fate(&mut driver, producer, 1, None),
-        Fate::Ended { commit: true, epoch: 1 }
-    );
+    assert_eq!(fate(&mut driver, producer, 1, None), Fate::Unclear);
 }
 
 #[test]
@@ -371,6 +365,13 @@ fn a_producer_is_fenced_if_the_record_with_its_new_producer_id_was_lost() {
     driver.run(Command::Fence(next));
     driver.settle();
     assert_eq!(driver.add("x", next, &[1], OWN_EPOCHS), ErrorCode::ProducerFenced);
+}
+
+#[test]
+fn a_lost_transaction_is_not_given_up_if_its_commit_was_taken_for_a_repetition() {
+    let (mut driver, producer) = reloaded_after_a_commit();
+    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
+    assert!(matches!(driver.run(Command::Fence(producer)), Reply::Refused(_)));
 }
 
 #[test]
