@@ -38,13 +38,14 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 40] = [
+const RULES_OF_STORIES: [(&str, &str); 41] = [
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
     ("DoubtOrphans", "orphaned-copy-has-a-hole"),
     ("FindLastMarker", "marker-lost-after-a-roll"),
     ("ProveOutcomes", "markers-lost-again-and-again"),
+    ("ProveOutcomes", "commit-survives-in-one-partition"),
     ("FlushReplaced", "old-folder-returns"),
     ("CountEmptyLogs", "empty-logs-after-blackout"),
     ("PauseCompaction", "follower-has-outdated-policy"),

@@ -314,7 +314,8 @@ async fn lost_marker(stage: &Stage) {
     lose(stage, Damage::OldPartitions, PARTS.name).await;
 }
 
-/// The only coordinator forgets a transaction that is still open in a partition.
+/// The only coordinator forgets a transaction that is still open in a partition. The node must name it, so that an administrator
+/// can abort it.
 async fn lost_transaction(stage: &Stage) {
     desert(stage, Duration::from_secs(600)).await;
     lose(stage, Damage::MissingPartitions, "__transaction_state").await;

@@ -42,7 +42,7 @@ async fn lose_markers(stage: &Stage) {
     }
     sleep(Duration::from_secs(5)).await;
     for _ in 0..POWER_FAILURES {
-        // Short segments let compaction remove the records of transactions whose markers are not flushed yet.
+        // Short segments let compaction remove older transactions from the logs of the coordinators.
         let segment_ms = ["200", "600000"][chance::below(2) as usize];
         set_config(TOPIC, INTERNAL[1], "segment.ms", segment_ms).await;
         sleep(Duration::from_millis(2_000 + chance::below(2_000))).await;
@@ -98,6 +98,9 @@ async fn commit_survives_in_one_partition(stage: &Stage) {
         std::fs::write(log, &bytes[..bytes.len() - marker]).expect("the folder of a node that does not run");
     }
     stage.cluster.start(1);
-    sleep(Duration::from_secs(10)).await;
+    // They can be read only once an administrator has ended the transactions that the node names in its log.
+    for partition in PARTS.all_partitions() {
+        stage.judge(partition).await;
+    }
     repairs::judge(&transactions, &stage.history);
 }

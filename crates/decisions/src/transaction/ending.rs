@@ -70,12 +70,7 @@ impl Transactions {
     }
 
     /// Stores the outcome of a transaction, and passes its marker to the messenger if that is waiting for one.
-    pub(in crate::transaction) fn prepare(
-        &mut self,
-        turn: &mut Turn<'_>,
-        id: &CompactString,
-        next: Transaction,
-    ) -> Result<(), ErrorCode> {
+    fn prepare(&mut self, turn: &mut Turn<'_>, id: &CompactString, next: Transaction) -> Result<(), ErrorCode> {
         // A transaction without partitions needs no markers.
         let is_complete = next.partitions.is_empty();
         let marker = (!is_complete && self.messenger.is_some()).then(|| marker(id, &next));
@@ -120,12 +115,7 @@ impl Transactions {
         let Some(known) = known.filter(|known| known.partitions.is_empty()) else {
             return;
         };
-        let mut completed = known.completed(turn.now());
-        let fenced = self.fenced_later.get(&completed.producer.id);
-        if let Some(epoch) = fenced.filter(|epoch| **epoch > completed.producer.epoch) {
-            completed = completed.fenced_with(*epoch);
-        }
-        if turn.write(id, completed, false).is_err() {
+        if turn.write(id, known.completed(turn.now()), false).is_err() {
             // The batch is already full. Try again with the next one.
             turn.set_timer(Timer::Complete(id.clone()), 0);
         }

@@ -3,7 +3,7 @@
 //! From `transaction.version` 2 on, the epoch identifies a transaction. If a producer's transactions share an epoch, the
 //! open one is the first that was decided after the partition's last marker. That is certain only if the coordinator's log
 //! reaches back to that marker without a gap, and one clock has set all the times. In any other case the answer is
-//! `Fate::Unclear`.
+//! `Fate::Unclear`. So it is if the log has no record of the outcome, because a power failure may have taken a commit.
 
 use crate::transaction::OWN_EPOCHS;
 use crate::transaction::hanging::{Fate, Unended};
@@ -30,18 +30,16 @@ pub struct Endings {
     epoch: ProducerEpoch,
     /// The time of the producer's latest record.
     updated: Timestamp,
-    /// Whether the last record that was loaded is that of a prepared transaction.
-    was_prepared: bool,
+    /// Whether the latest record is that of a transaction with its own epoch.
+    has_own_epoch: bool,
     /// When all markers of the latest complete transaction had been written.
     completed: Option<Timestamp>,
     /// The latest time from which the clock was set back.
     set_back_from: Option<Timestamp>,
-    /// The epochs of the committed transactions that had their own epoch, in ascending order.
-    own_commits: Vec<Range<ProducerEpoch>>,
+    /// The epochs of the transactions that had their own epoch, in ascending order, and whether they were committed.
+    own_outcomes: Vec<(Range<ProducerEpoch>, bool)>,
     /// The transactions with a shared epoch in each partition since `start`, oldest first.
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
-    /// Whether the producer has gone on since the log was loaded. Its endings are not collected any more.
-    is_outdated: bool,
 }
 
 /// The record from which on a producer's history is complete. Compaction may have removed earlier ones.
@@ -82,6 +80,8 @@ impl Start {
 struct Ending {
     commit: bool,
     epoch: ProducerEpoch,
+    /// The epoch of the last one's marker. It is higher if the coordinator has aborted the transaction by itself.
+    marker_epoch: ProducerEpoch,
     /// When the outcome of the last one was decided.
     decided: Timestamp,
     /// When the markers of all transactions before the last one had been written.
@@ -117,12 +117,11 @@ impl Endings {
             gaps,
             epoch: first.producer.epoch,
             updated: first.updated,
-            was_prepared: false,
+            has_own_epoch: false,
             completed: None,
             set_back_from: None,
-            own_commits: Vec::new(),
+            own_outcomes: Vec::new(),
             partitions: HashMap::new(),
-            is_outdated: false,
         };
         endings.add(first, gaps);
         endings
@@ -134,17 +133,14 @@ impl Endings {
         if std::mem::replace(&mut self.gaps, gaps) != gaps {
             (self.start, self.completed) = (Start::at(record), None);
             self.partitions.clear();
+            self.epoch = record.producer.epoch;
         }
         if record.updated < self.updated {
             self.set_back_from = self.set_back_from.max(Some(self.updated));
         }
+        self.note_outcome(record);
         (self.epoch, self.updated) = (record.producer.epoch, record.updated);
-        self.was_prepared = record.state.is_prepared();
-        self.note_own_commit(record);
-        // An abort that raises the epoch needs no entry: whatever was not committed in an epoch that is over was aborted.
-        if record.state.is_prepared() && record.version < OWN_EPOCHS {
-            self.add_ending(record);
-        }
+        self.has_own_epoch = record.version >= OWN_EPOCHS;
         if is_complete(record) {
             self.completed = Some(record.updated);
         } else if record.state == TransactionStatus::Empty && record.producer.epoch == 0 {
@@ -153,26 +149,43 @@ impl Endings {
         }
     }
 
-    fn note_own_commit(&mut self, record: &Transaction) {
-        let is_commit = matches!(
-            record.state,
-            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
-        );
-        if !is_commit || record.version < OWN_EPOCHS {
-            return;
-        }
-        // The record has the epoch after that of its transaction.
-        let committed = record.producer.epoch.saturating_sub(1)..record.producer.epoch;
-        match self.own_commits.last_mut() {
-            Some(last) if (last.start..=last.end).contains(&committed.start) => last.end = last.end.max(committed.end),
-            _ => self.own_commits.push(committed),
+    /// Call this before `epoch` and `has_own_epoch` are those of the record.
+    fn note_outcome(&mut self, record: &Transaction) {
+        use TransactionStatus::{CompleteAbort, CompleteCommit, PrepareAbort, PrepareCommit};
+        let raises_epoch = record.producer.epoch > self.epoch;
+        match record.state {
+            // The record has the epoch after that of its transaction.
+            PrepareCommit | CompleteCommit if record.version >= OWN_EPOCHS => {
+                self.add_own_outcome(record.producer.epoch.saturating_sub(1), true);
+            }
+            // If the coordinator aborts a transaction by itself, the record has the cluster's version and may skip epochs. So
+            // only the previous record tells the transaction's epoch, and whether others shared it.
+            PrepareAbort | CompleteAbort if raises_epoch && self.has_own_epoch => {
+                self.add_own_outcome(self.epoch, false)
+            }
+            PrepareAbort if raises_epoch => self.add_ending(record, self.epoch),
+            PrepareCommit | PrepareAbort if record.version < OWN_EPOCHS => {
+                self.add_ending(record, record.producer.epoch)
+            }
+            _ => {}
         }
     }
 
-    fn add_ending(&mut self, prepared: &Transaction) {
+    fn add_own_outcome(&mut self, epoch: ProducerEpoch, commit: bool) {
+        let end = epoch.saturating_add(1);
+        match self.own_outcomes.last_mut() {
+            Some((last, outcome)) if *outcome == commit && (last.start..=last.end).contains(&epoch) => {
+                last.end = last.end.max(end);
+            }
+            _ => self.own_outcomes.push((epoch..end, commit)),
+        }
+    }
+
+    fn add_ending(&mut self, prepared: &Transaction, epoch: ProducerEpoch) {
         let next = Ending {
             commit: prepared.state == TransactionStatus::PrepareCommit,
-            epoch: prepared.producer.epoch,
+            epoch,
+            marker_epoch: prepared.producer.epoch,
             decided: prepared.updated,
             earlier_markers: self.completed.unwrap_or(prepared.started),
         };
@@ -185,53 +198,24 @@ impl Endings {
         }
     }
 
-    /// Notes a record that was written after the log was loaded. Endings are not collected then: they would grow without limit, and
-    /// a new transaction may have the epoch of one that was lost.
-    pub(in crate::transaction) fn note_later(&mut self, record: &Transaction) {
-        self.is_outdated |= match record.state {
-            TransactionStatus::Ongoing | TransactionStatus::PrepareCommit => true,
-            // If the transaction times out during the start, that only ends its epoch.
-            TransactionStatus::PrepareAbort => record.producer.epoch == self.epoch,
-            // The commit of a lost transaction with a shared epoch looks like the repetition of the previous one.
-            TransactionStatus::CompleteCommit => !self.was_prepared,
-            _ => false,
-        };
-        if !self.is_outdated {
-            self.epoch = record.producer.epoch;
-        }
-    }
-
-    /// Whether the producer has added partitions or ended a transaction since the log was loaded.
-    pub(in crate::transaction) fn is_outdated(&self) -> bool {
-        self.is_outdated
-    }
-
-    /// How this open transaction has ended. `Fate::Unknown` means that it is later than all that have ended.
+    /// How this open transaction has ended.
     pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
         let epoch = unended.producer.epoch;
-        let ended = |commit| Fate::Ended {
-            commit,
+        let own = self.own_outcomes.iter().find(|(epochs, _)| epochs.contains(&epoch));
+        let by_epoch = own.map_or(Fate::Unclear, |(_, commit)| Fate::Ended {
+            commit: *commit,
             epoch: epoch.saturating_add(1),
-        };
-        let is_epoch_over = epoch < self.epoch;
-        let has_own_commit = self.own_commits.iter().any(|committed| committed.contains(&epoch));
-        let if_later_than_all = match (has_own_commit || is_epoch_over, self.is_outdated) {
-            (true, _) => ended(has_own_commit),
-            (false, true) => Fate::Unclear,
-            (false, false) => Fate::Unknown,
-        };
+        });
         let in_partition = self.partitions.get(&(unended.topic.clone(), unended.partition));
         let mut of_epoch = in_partition
             .into_iter()
             .flatten()
-            .filter(|ending| ending.epoch == epoch);
-        // No order is needed if the epoch has no other transaction here, or if all were aborted.
-        let has_whole_epoch = self.start.epoch <= epoch;
-        let is_aborted_too = |ending: &Ending| !ending.commit && if_later_than_all == ended(false);
-        if (has_whole_epoch || has_own_commit) && of_epoch.clone().all(is_aborted_too) {
-            return if_later_than_all;
+            .filter(|ending| ending.epoch == epoch)
+            .peekable();
+        if of_epoch.peek().is_none() {
+            return by_epoch;
         }
-        let is_covered = has_whole_epoch || self.start.is_before(unended);
+        let is_covered = self.start.epoch <= epoch || self.start.is_before(unended);
         let Some(last_marker) = self.usable_marker(unended).filter(|_| is_covered) else {
             return Fate::Unclear;
         };
@@ -239,10 +223,10 @@ impl Endings {
             // If it was decided in the marker's millisecond, that may be its own marker.
             Some(ending) if ending.decided > last_marker && ending.fits(unended) => Fate::Ended {
                 commit: ending.commit,
-                epoch,
+                epoch: ending.marker_epoch,
             },
             Some(_) => Fate::Unclear,
-            None => if_later_than_all,
+            None => by_epoch,
         }
     }
 

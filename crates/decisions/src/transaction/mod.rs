@@ -53,8 +53,6 @@ pub enum Command {
     Fate(Unended),
     /// Frees the memory that `Fate` needs, because it will not be asked for any more.
     ForgetEndings,
-    /// Fences a producer whose transaction was aborted in a partition without its coordinator.
-    Fence(Producer),
     /// Asks for markers to send, and is answered as soon as there are any. The first request of a round returns all
     /// unconfirmed markers, including those that were returned in the previous round. A coordinator that has not
     /// received the first request of a round refuses the later ones.

@@ -22,7 +22,7 @@ pub const NO_TIMEOUT: i32 = i32::MAX;
 const SKIPPED_EPOCHS: ProducerEpoch = 1_000;
 
 /// An epoch beyond those that may have followed this one before a power failure.
-pub(in crate::transaction) fn skip_lost_epochs(epoch: ProducerEpoch) -> ProducerEpoch {
+fn skip_lost_epochs(epoch: ProducerEpoch) -> ProducerEpoch {
     // One epoch is left for a transaction, whose marker may be needed to end an earlier one.
     epoch.saturating_add(SKIPPED_EPOCHS).min(LAST_EPOCH - 1).max(epoch)
 }
@@ -104,16 +104,6 @@ impl Transaction {
             skipped.producer.epoch = skip_lost_epochs(self.producer.epoch);
             skipped
         })
-    }
-
-    /// Gives the producer id an epoch that no producer has, because a transaction that this coordinator has lost is aborted.
-    pub fn fenced_with(mut self, epoch: ProducerEpoch) -> Transaction {
-        (self.producer.epoch, self.last_epoch) = (epoch, NO_EPOCH);
-        // Otherwise a lost transaction with the epoch before this one would seem to be committed.
-        if self.state == TransactionStatus::CompleteCommit {
-            self.state = TransactionStatus::CompleteAbort;
-        }
-        self
     }
 
     /// Whether a request can be from this producer: the current one, or the previous one, if it has used up its epochs.

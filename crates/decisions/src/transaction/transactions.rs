@@ -10,8 +10,7 @@ use crate::transaction::turn::Turn;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
-use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
-use std::collections::hash_map::Entry;
+use ottla_base::types::{ErrorCode, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Timers of the transaction coordinator.
@@ -46,8 +45,6 @@ pub struct Transactions {
     pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
     /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
-    /// The epochs that fenced producers get once their prepared transaction is complete (`hanging.rs`).
-    pub(in crate::transaction) fenced_later: HashMap<ProducerId, ProducerEpoch>,
     /// How many gaps the log has had so far while it is loaded.
     gaps: u64,
     /// Whether `apply` no longer collects `endings`, because the log is loaded or no `Fate` will be asked for.
@@ -153,7 +150,6 @@ impl Machine for Transactions {
                 self.endings = HashMap::new();
                 Some(Reply::Done)
             }
-            Command::Fence(producer) => Some(self.fence(turn, producer).map_or_else(Reply::Refused, |()| Reply::Done)),
             // Markers of the previous round may still be in flight. If they were sent again in the same round, the
             // second copy could end the producer's next transaction.
             Command::Due { round, is_first: false } if round != self.round => {
@@ -180,8 +176,6 @@ impl Machine for Transactions {
             Command::AddPartitions(request, _) => !request.verify_only,
             Command::Describe(_) | Command::List(..) | Command::Fate(..) | Command::Due { .. } => false,
             Command::ForgetEndings => false,
-            // It is sent to all coordinators, and only one of them writes.
-            Command::Fence(_) => false,
         }
     }
 
@@ -204,13 +198,11 @@ impl Machine for Transactions {
             self.known.remove(id);
             return;
         };
-        match (self.endings.entry(transaction.producer.id), self.skips_endings) {
-            (Entry::Occupied(endings), true) => endings.into_mut().note_later(transaction),
-            (Entry::Occupied(endings), false) => endings.into_mut().add(transaction, self.gaps),
-            (Entry::Vacant(_), true) => {}
-            (Entry::Vacant(place), false) => {
-                place.insert(Endings::since(transaction, self.gaps));
-            }
+        if !self.skips_endings {
+            let endings = self.endings.entry(transaction.producer.id);
+            endings
+                .and_modify(|endings| endings.add(transaction, self.gaps))
+                .or_insert_with(|| Endings::since(transaction, self.gaps));
         }
         if transaction.state.is_prepared() {
             let whose = if record.is_taken {

@@ -70,8 +70,6 @@ pub struct Producer {
     /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if a snapshot does not
     /// tell.
     pub last_marker: Option<Timestamp>,
-    /// Epoch and timestamp of its last COMMIT marker, as far as that is known. A marker in a snapshot counts as one.
-    pub last_commit: Option<(ProducerEpoch, Timestamp)>,
     /// Time of the last append by the broker's clock. Used for expiry, because clients can send records with any
     /// timestamp.
     pub last_append: Timestamp,
@@ -86,7 +84,6 @@ impl Producer {
             coordinator_epoch: -1,
             txn_first_offset: None,
             last_marker: Some(NO_TIMESTAMP),
-            last_commit: None,
             last_append: 0,
         }
     }
@@ -457,9 +454,6 @@ fn end(mut change: Change, header: &BatchHeader, marker: EndMarker, judge: &Judg
     producer.coordinator_epoch = marker.coordinator_epoch;
     producer.last_timestamp = marker.timestamp;
     producer.last_marker = Some(marker.timestamp);
-    if marker.commit {
-        producer.last_commit = Some((header.producer_epoch, marker.timestamp));
-    }
     producer.last_append = judge.now;
     change.ended = producer.txn_first_offset.take().map(|first_offset| Ended {
         first_offset,
@@ -562,7 +556,6 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
         coordinator_epoch: entry.coordinator_epoch,
         txn_first_offset: (entry.txn_first_offset >= 0).then_some(entry.txn_first_offset),
         last_marker,
-        last_commit: (entry.coordinator_epoch >= 0).then(|| (entry.epoch, last_marker.unwrap_or(NO_TIMESTAMP))),
         last_append: now,
     };
     (entry.producer_id, producer)

@@ -218,8 +218,6 @@ pub struct ActiveProducer {
     pub txn_first_offset: Option<Offset>,
     /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if that is unknown.
     pub last_marker: Option<Timestamp>,
-    /// Epoch and timestamp of its last marker that may have been a COMMIT.
-    pub last_commit: Option<(ProducerEpoch, Timestamp)>,
 }
 
 impl Log {
@@ -862,6 +860,5 @@ fn active(id: ProducerId, producer: &Producer) -> ActiveProducer {
         coordinator_epoch: producer.coordinator_epoch,
         txn_first_offset: producer.txn_first_offset,
         last_marker: producer.last_marker,
-        last_commit: producer.last_commit,
     }
 }

@@ -5,7 +5,7 @@
 //! starts after a power failure or with damaged files.
 //!
 //! For each of them, the transaction coordinators on this broker are asked how it has ended, and the marker is written
-//! again. If no coordinator knows a transaction, and no partition here shows that it was committed, its producer is fenced, and then it is aborted.
+//! again. If none of them can tell, the transaction stays open and the log says so.
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -21,7 +21,7 @@ use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEp
 use ottla_decisions::metadata;
 use ottla_decisions::transaction::{Fate, Producer, Unended};
 use ottla_disk::log::{ActiveProducer, Log};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub struct Hanging {
 enum Look {
     /// The transaction has ended, the check has ended it, or its outcome cannot be found out.
     Over,
-    /// Its coordinator or another broker will end it, or it is about to be aborted.
+    /// Its coordinator or another broker will end it.
     Pending,
     /// The partition has no leader yet or takes no marker yet, or its coordinator is still loading.
     TooEarly,
@@ -68,10 +68,6 @@ struct Open {
     last_offset: Offset,
     /// Whether its partition may have lost markers. If not, it can hang only if a coordinator has lost records.
     may_lack_marker: bool,
-    /// Its producer, if no coordinator knows the transaction. That producer may still be running.
-    abandoned_by: Option<Producer>,
-    /// Epoch and timestamp of its producer's latest COMMIT marker in any partition of this broker.
-    latest_commit: Option<(ProducerEpoch, Timestamp)>,
     /// The result of `last_marker`, which may have to search the log.
     last_marker: OnceLock<Option<Timestamp>>,
 }
@@ -96,21 +92,10 @@ impl Open {
         // In another leader epoch the broker may have restarted, and lost the marker of a transaction without records here.
         (previous.is_control() && previous.leader_epoch == first.leader_epoch).then_some(previous.max_timestamp)
     }
-
-    /// Whether another partition may have the COMMIT marker of this transaction, although its coordinator has lost it.
-    fn may_be_committed(&self, unended: &Unended) -> bool {
-        let is_later = |time: Timestamp| time >= unended.last_batch && unended.last_marker < Some(time);
-        let own = unended.producer.epoch;
-        self.latest_commit
-            .is_some_and(|(epoch, time)| epoch > own || (epoch == own && is_later(time)))
-    }
 }
 
 /// The partitions with a transaction whose check came too early.
 type Waiting = BTreeSet<(Uuid, PartitionId)>;
-
-/// The producers that the check has fenced, each with the epoch that it had.
-type Fenced = BTreeSet<(ProducerId, ProducerEpoch)>;
 
 /// The transactions that were open when the broker started.
 pub struct OpenTransactions {
@@ -154,11 +139,6 @@ impl Hanging {
         if self.unreplicated_coordinators().is_empty() {
             open.retain(|open| open.may_lack_marker);
         }
-        if !open.is_empty() {
-            let commits = latest_commits(&partitions);
-            open.iter_mut()
-                .for_each(|open| open.latest_commit = commits.get(&open.producer_id).copied());
-        }
         self.partitions_of(&open)
             .for_each(|partition| partition.hold_transactions(true));
         self.transactions.hold_back(!open.is_empty());
@@ -188,15 +168,10 @@ impl Hanging {
     /// Checks the transactions again and again until all have ended. Producers are released after the first round in
     /// which no check came too early, or when the hold is overdue.
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>], is_overdue: &AtomicBool) {
-        let (mut pause, mut fenced) = (FIRST_PAUSE, Fenced::new());
+        let mut pause = FIRST_PAUSE;
         loop {
-            let mut waiting = self.look_at_all(&mut open).await;
-            let is_overdue = is_overdue.load(Ordering::Relaxed);
-            // Only after the round, because a coordinator can tell less about a producer once it has fenced it.
-            if waiting.is_empty() || is_overdue {
-                self.abort_abandoned(&mut open, &mut waiting, &mut fenced).await;
-            }
-            if waiting.is_empty() || is_overdue {
+            let waiting = self.look_at_all(&mut open).await;
+            if waiting.is_empty() || is_overdue.load(Ordering::Relaxed) {
                 let stays =
                     |held: &Partition| waiting.contains(&(held.topic_id, held.index)) && holds(Rule::HoldUntilChecked);
                 held.iter()
@@ -219,43 +194,12 @@ impl Hanging {
     /// Checks each transaction once. Those that need no further check leave `open`.
     async fn look_at_all(&self, open: &mut Vec<Open>) -> Waiting {
         let mut waiting = Waiting::new();
-        for mut transaction in std::mem::take(open) {
-            let look = self.look_at(&mut transaction).await;
+        for transaction in std::mem::take(open) {
+            let look = self.look_at(&transaction).await;
             waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
             open.extend((look != Look::Over).then_some(transaction));
         }
         waiting
-    }
-
-    /// Aborts the transactions that no coordinator knows. Each producer is fenced first: after a crash in between, it could
-    /// otherwise go on, and commit the rest of its transaction.
-    async fn abort_abandoned(&self, open: &mut Vec<Open>, waiting: &mut Waiting, fenced: &mut Fenced) {
-        for mut transaction in std::mem::take(open) {
-            let look = match transaction.abandoned_by {
-                None => Look::Pending,
-                Some(producer) if fenced.contains(&(producer.id, producer.epoch)) || self.fence(producer).await => {
-                    fenced.insert((producer.id, producer.epoch));
-                    // The higher epoch fences the producer in this partition.
-                    self.end(&transaction, false, producer.epoch.saturating_add(1))
-                }
-                // The producer may have gone on, so its coordinator is asked again.
-                Some(_) => {
-                    transaction.abandoned_by = None;
-                    Look::TooEarly
-                }
-            };
-            waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
-            open.extend((look != Look::Over).then_some(transaction));
-        }
-    }
-
-    /// Fences a producer, and flushes that record. Otherwise a second power failure could take it, and leave the abort marker.
-    async fn fence(&self, producer: Producer) -> bool {
-        let flush = |coordinator: &Arc<Partition>| {
-            let log = coordinator.log();
-            log.flush(log.end_offset(), self.clock.now()).is_ok()
-        };
-        self.transactions.fence(producer).await && may_take_long(|| self.unreplicated_coordinators().iter().all(flush))
     }
 
     /// The partition and the producer of a transaction, unless it has ended. If the producer has written something since
@@ -269,13 +213,10 @@ impl Hanging {
     }
 
     /// Checks one transaction, and ends it if its coordinator knows the outcome.
-    async fn look_at(&self, open: &mut Open) -> Look {
+    async fn look_at(&self, open: &Open) -> Look {
         let Some((partition, producer)) = self.unchanged(open) else {
             return Look::Over;
         };
-        if open.abandoned_by.is_some() {
-            return Look::Pending;
-        }
         let image = self.published.image();
         let known = image.partition(open.topic_id, open.index);
         if !partition.role().leads {
@@ -325,12 +266,7 @@ impl Hanging {
             Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
             Ok(Fate::Unknown | Fate::Unclear) if self.unchanged(open).is_none() => Look::Over,
-            Ok(Fate::Unknown) if !open.may_be_committed(&unended) => {
-                open.abandoned_by = Some(unended.producer);
-                Look::Pending
-            }
-            Ok(Fate::Unclear) if !holds(Rule::ProveOutcomes) => self.end(open, false, producer.epoch),
-            // It stays open. If the coordinator were asked again, it would know even less, and might take it for lost.
+            Ok(Fate::Unknown | Fate::Unclear) if !holds(Rule::ProveOutcomes) => self.end(open, false, producer.epoch),
             Ok(Fate::Unknown | Fate::Unclear) => {
                 warn!(
                     "{}-{}: the end of the transaction that producer {} began at offset {} may be lost, and its outcome is not known. If it stays open, see `ottla transactions find-hanging`",
@@ -386,18 +322,6 @@ impl Hanging {
     }
 }
 
-/// Epoch and timestamp of each producer's latest COMMIT marker.
-fn latest_commits(partitions: &[Arc<Partition>]) -> HashMap<ProducerId, (ProducerEpoch, Timestamp)> {
-    let mut commits = HashMap::new();
-    for producer in partitions.iter().flat_map(|partition| partition.log().producers()) {
-        if let Some(commit) = producer.last_commit {
-            let latest = commits.entry(producer.producer_id).or_insert(commit);
-            *latest = commit.max(*latest);
-        }
-    }
-    commits
-}
-
 /// The open transactions of a partition.
 fn open_in(partition: &Partition) -> Vec<Open> {
     let log = partition.log();
@@ -411,8 +335,6 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             first_offset,
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
-            abandoned_by: None,
-            latest_commit: None,
             last_marker: OnceLock::new(),
         });
     open.collect()

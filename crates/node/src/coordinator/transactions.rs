@@ -14,7 +14,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image};
-use ottla_decisions::transaction::{Command, Fate, Filter, Listed, OWN_EPOCHS, Producer, Reply, Transactions, Unended};
+use ottla_decisions::transaction::{Command, Fate, Filter, Listed, OWN_EPOCHS, Reply, Transactions, Unended};
 use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use ottla_schema::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
@@ -219,12 +219,6 @@ impl TransactionCoordinators {
         } else {
             Err(ErrorCode::NotCoordinator)
         }
-    }
-
-    /// Lets the coordinators on this broker fence a producer. Returns `false` if one of them has failed to.
-    pub(super) async fn fence(&self, producer: Producer) -> bool {
-        let answers = self.topic.coordinators.run_all(|| Command::Fence(producer)).await;
-        answers.iter().all(|answer| matches!(answer, Ok(Reply::Done)))
     }
 
     /// Starts and stops coordinators after a change of the partition leaders.

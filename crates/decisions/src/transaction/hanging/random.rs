@@ -109,11 +109,12 @@ fn no_transaction_gets_a_wrong_outcome() {
         let lost = (model.chance.below(2) == 0).then(|| model.write());
         model.driver.reload();
         if let Some(lost) = lost {
-            let fate = model.fate(&lost);
-            assert!(
-                !matches!(fate, Fate::Ended { commit: true, .. }),
-                "seed {seed}: {lost:?}"
-            );
+            // It may have been committed, even if a new producer has ended its epoch.
+            if model.chance.below(2) == 0 {
+                model.driver.begin("x", None).unwrap();
+                model.driver.reload();
+            }
+            assert_eq!(model.fate(&lost), Fate::Unclear, "seed {seed}: {lost:?}");
         } else {
             // The producer may go on before the coordinator is asked.
             (0..model.chance.below(3)).for_each(|_| model.transact());

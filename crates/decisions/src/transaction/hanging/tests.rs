@@ -1,4 +1,4 @@
-//! Tests of the outcomes that a coordinator reports for open transactions, and of the fencing of their producers.
+//! Tests of the outcomes that a coordinator reports for open transactions.
 
 use super::*;
 use crate::transaction::records::Record;
@@ -7,30 +7,10 @@ use crate::transaction::{Command, Reply, SHARED_EPOCH};
 use ottla_base::machine::Machine;
 use ottla_base::types::NO_TIMESTAMP;
 
-const LOST: Fate = Fate::Ended {
+const ABORTED: Fate = Fate::Ended {
     commit: false,
     epoch: 1,
 };
-
-#[test]
-fn a_prepared_transaction_keeps_its_epoch_and_its_producer_is_fenced_afterwards() {
-    let mut driver = Driver::new();
-    let first = driver.begin("x", None).unwrap();
-    driver.add("x", first, &[0], OWN_EPOCHS);
-    let next = driver.end("x", first, true, OWN_EPOCHS).unwrap();
-    driver.reload();
-    driver.run(Command::Fence(next));
-    let epochs: Vec<_> = driver.settle().iter().map(|marker| marker.producer.epoch).collect();
-    assert_eq!(epochs, [next.epoch]);
-    assert_eq!(driver.add("x", next, &[1], OWN_EPOCHS), ErrorCode::ProducerFenced);
-    let later = Producer {
-        epoch: next.epoch + 1,
-        ..next
-    };
-    let fate = fate(&mut driver, later, 1, None);
-    assert!(matches!(fate, Fate::Ended { commit: false, .. }), "{fate:?}");
-    assert!(driver.end("x", later, true, OWN_EPOCHS).is_err());
-}
 
 /// A coordinator whose log has these records, with a gap after the first one.
 fn loaded_with_gap(records: impl IntoIterator<Item = Transaction>) -> Transactions {
@@ -116,7 +96,7 @@ fn the_coordinator_reports_whether_an_open_transaction_is_hanging() {
         let mut driver = Driver::new();
         let producer = driver.begin("x", None).unwrap();
         driver.add("x", producer, &[0], OWN_EPOCHS);
-        assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unknown]);
+        assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unclear]);
         let next = driver.end("x", producer, commit, OWN_EPOCHS).unwrap();
         let ended = Fate::Ended { commit, epoch: 1 };
         driver.reload();
@@ -234,7 +214,7 @@ fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
     );
     assert_eq!(
         fate(&mut driver, producer, 0, Some(now + 1)),
-        Fate::Unknown,
+        Fate::Unclear,
         "a later marker"
     );
     assert_eq!(
@@ -277,20 +257,8 @@ fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_produ
         producer = driver.end("x", producer, true, OWN_EPOCHS).unwrap();
         driver.settle();
     }
-    assert_eq!(fate(&mut driver, first, 0, None), LOST);
+    assert_eq!(fate(&mut driver, first, 0, None), ABORTED);
     assert_eq!(fate(&mut driver, second, 1, None), Fate::Unclear);
-}
-
-#[test]
-fn a_transaction_that_seemed_lost_is_not_given_up_if_its_producer_has_committed_it_since() {
-    let mut driver = Driver::new();
-    let producer = driver.begin("x", None).unwrap();
-    driver.add("x", producer, &[0], OWN_EPOCHS);
-    driver.reload();
-    assert_eq!(fate(&mut driver, producer, 1, None), Fate::Unknown);
-    driver.end("x", producer, true, OWN_EPOCHS).unwrap();
-    assert!(matches!(driver.run(Command::Fence(producer)), Reply::Refused(_)));
-    assert_eq!(fate(&mut driver, producer, 1, None), Fate::Unclear);
 }
 
 #[test]
@@ -350,39 +318,6 @@ fn a_commit_is_not_taken_for_a_later_abort_by_the_coordinator() {
     driver.reload();
     driver.begin("x", None).unwrap();
     assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
-}
-
-#[test]
-fn a_producer_is_fenced_if_the_record_with_its_new_producer_id_was_lost() {
-    let mut driver = Driver::new();
-    let mut last = driver.begin("x", None).unwrap();
-    last.epoch = ProducerEpoch::MAX - 1;
-    driver.machine.known.get_mut("x").unwrap().producer = last;
-    driver.add("x", last, &[0], OWN_EPOCHS);
-    let next = driver.end("x", last, true, OWN_EPOCHS).unwrap();
-    assert_ne!(next.id, last.id);
-    driver.reload();
-    driver.run(Command::Fence(next));
-    driver.settle();
-    assert_eq!(driver.add("x", next, &[1], OWN_EPOCHS), ErrorCode::ProducerFenced);
-}
-
-#[test]
-fn a_lost_transaction_is_not_given_up_if_its_commit_was_taken_for_a_repetition() {
-    let (mut driver, producer) = reloaded_after_a_commit();
-    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-    assert!(matches!(driver.run(Command::Fence(producer)), Reply::Refused(_)));
-}
-
-#[test]
-fn a_producer_is_fenced_however_many_of_its_transactions_were_lost() {
-    for lost in 0..5 {
-        let mut driver = Driver::new();
-        let mut producer = driver.begin("x", None).unwrap();
-        driver.run(Command::Fence(producer));
-        producer.epoch += lost;
-        assert_eq!(driver.add("x", producer, &[0], OWN_EPOCHS), ErrorCode::ProducerFenced);
-    }
 }
 
 #[test]
@@ -458,7 +393,7 @@ fn a_prepared_commit_is_finished_after_the_clock_was_set_back() {
         assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
     }
     let much_later = Some(last_marker + 2_000);
-    assert_eq!(fate(&mut driver, producer, 0, much_later), Fate::Unknown);
+    assert_eq!(fate(&mut driver, producer, 0, much_later), Fate::Unclear);
 }
 
 #[test]
@@ -491,39 +426,39 @@ fn endings_are_kept_only_while_they_are_needed() {
 }
 
 #[test]
-fn a_marker_that_is_sent_again_does_not_end_the_next_transaction() {
-    let mut driver = Driver::new();
-    let producer = driver.begin("x", None).unwrap();
-    let started = driver.world.now;
-    driver.add("x", producer, &[0], SHARED_EPOCH);
-    driver.world.now += 10;
-    driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-    // The coordinator's log has lost everything after PrepareCommit.
-    driver.reload();
-    assert_eq!(fate(&mut driver, producer, 0, Some(started + 10)), Fate::Unknown);
-    assert_eq!(fate(&mut driver, producer, 0, Some(started)), Fate::Pending);
+fn a_lost_transaction_is_not_taken_for_an_aborted_one_when_its_epoch_ends() {
+    for version in [SHARED_EPOCH, OWN_EPOCHS] {
+        let mut driver = Driver::new();
+        driver.world.image = with_transaction_version(OWN_EPOCHS);
+        let first = driver.begin("x", None).unwrap();
+        driver.add("x", first, &[0], version);
+        let lost = driver.end("x", first, true, version).unwrap();
+        driver.settle();
+        // The coordinator has no record of the next transaction, which may have been committed.
+        driver.begin("x", None).unwrap();
+        driver.reload();
+        let later = Some(driver.world.now + 1);
+        assert_eq!(fate(&mut driver, lost, 0, later), Fate::Unclear, "{version}");
+    }
 }
 
 #[test]
-fn a_producer_whose_transaction_was_aborted_without_its_coordinator_cannot_commit_the_rest() {
+fn a_timeout_in_a_shared_epoch_aborts_only_the_partitions_of_its_transaction() {
     for version in [SHARED_EPOCH, OWN_EPOCHS] {
-        for state in ["CompleteCommit", "Ongoing", "PrepareCommit"] {
-            let mut driver = Driver::new();
-            let mut producer = driver.begin("x", None).unwrap();
-            driver.add("x", producer, &[0], version);
-            if state != "Ongoing" {
-                producer = driver.end("x", producer, true, version).unwrap();
-            }
-            if state == "CompleteCommit" {
-                driver.settle();
-            }
-            assert_eq!(driver.state("x"), state);
-            driver.run(Command::Fence(producer));
-            driver.settle();
-            assert_eq!(driver.add("x", producer, &[1], version), ErrorCode::ProducerFenced);
-            assert_eq!(driver.end("x", producer, true, version), Err(ErrorCode::ProducerFenced));
-            assert!(driver.begin("x", None).unwrap().epoch > producer.epoch + 1, "{state}");
-        }
+        let mut driver = Driver::new();
+        driver.world.image = with_transaction_version(version);
+        let producer = driver.begin("x", None).unwrap();
+        driver.add("x", producer, &[0], SHARED_EPOCH);
+        let written = without_marker(producer, driver.world.now);
+        driver.sleep(3_600_000);
+        driver.settle();
+        driver.reload();
+        let elsewhere = Unended {
+            partition: 1,
+            ..written.clone()
+        };
+        assert_eq!(ask(&mut driver, written), ABORTED, "{version}");
+        assert_eq!(ask(&mut driver, elsewhere), Fate::Unclear, "{version}");
     }
 }
 
@@ -550,9 +485,9 @@ fn the_outcome_of_transactions_with_later_epochs_is_unknown() {
     let producer = driver.begin("x", None).unwrap();
     driver.add("x", producer, &[0], OWN_EPOCHS);
     let later = Producer { epoch: 1, ..producer };
-    assert_eq!(fates(&mut driver, later), [Fate::Unknown; 2]);
+    assert_eq!(fates(&mut driver, later), [Fate::Unclear; 2]);
     driver.end("x", producer, false, OWN_EPOCHS).unwrap();
-    assert_eq!(fates(&mut driver, later), [Fate::Unknown; 2], "its marker is refused");
+    assert_eq!(fates(&mut driver, later), [Fate::Unclear; 2], "its marker is refused");
     let stranger = Producer { id: 7, epoch: 0 };
     assert_eq!(fates(&mut driver, stranger), [Fate::Unknown; 2]);
 }
@@ -570,13 +505,13 @@ fn the_epoch_does_not_identify_transactions_before_transaction_version_2() {
     let committed = Fate::Ended { commit: true, epoch: 0 };
     assert_eq!(
         fates(&mut driver, producer),
-        [committed, Fate::Unknown],
+        [committed, Fate::Unclear],
         "the log tells"
     );
     let now = driver.world.now;
     for (last_marker, expected) in [
         (Some(now - 1), committed),
-        (Some(now + 1), Fate::Unknown),
+        (Some(now + 1), Fate::Unclear),
         (None, Fate::Unclear),
     ] {
         let found = fate(&mut driver, producer, 0, last_marker);
