@@ -3,6 +3,7 @@
 use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
+use crate::client::Client;
 use crate::cluster::{CONTROLLER, brokers};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
@@ -16,6 +17,8 @@ use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
 use crate::topics;
 use crate::topics::{BRIEF, LATEST, NUMBERS, PARTS, Partition};
+use crate::writers::{batch, produced};
+use ottla_base::record::build::BatchSpec;
 use ottla_base::system::simulated::{chance, disk, net};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,6 +28,9 @@ pub const ALL: &[Story] = &[
     story("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
     story("compaction-short-of-files", ALONE, |stage| {
         Box::pin(compaction_short_of_files(stage))
+    }),
+    story("roll-short-of-files", ALONE, |stage| {
+        Box::pin(roll_short_of_files(stage))
     }),
     story("new-topic-short-of-files", CLUSTER, |stage| {
         Box::pin(new_topic_short_of_files(stage))
@@ -783,4 +789,34 @@ async fn retention_and_power_failure(stage: &Stage) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.write(partition, 1).await;
     stage.judge(partition).await;
+}
+
+/// A batch is refused because its segment cannot be created. The one that the producer has sent behind it must be refused in the
+/// same way, because librdkafka raises its epoch if a batch is out of order.
+async fn roll_short_of_files(stage: &Stage) {
+    const KAFKA_STORAGE_ERROR: i16 = 56;
+    let (partition, mut client) = (NUMBERS.partition(0), Client::new("pipelined", NUMBERS.name));
+    stage.write(partition, 1).await;
+    let mut send = async |base_sequence: i32| {
+        let spec = BatchSpec {
+            producer_id: 1_000_000,
+            producer_epoch: 0,
+            base_sequence,
+            ..BatchSpec::default()
+        };
+        // Each batch fills a segment.
+        let batch = batch(spec, &[format!("pipelined/{base_sequence}")], Some(NUMBERS.largest));
+        let answer = produced(&mut client, 1, (partition, &batch), None).await;
+        answer.map(|answer| answer.error_code)
+    };
+    let mut next = 0;
+    while next < 200 && send(next).await == Some(0) {
+        disk::run_short_of_files(1, true);
+        next += 1;
+    }
+    disk::run_short_of_files(1, false);
+    let codes = [send(next + 1).await, send(next).await, send(next + 1).await];
+    if codes != [Some(KAFKA_STORAGE_ERROR), Some(0), Some(0)] {
+        stage.history.wrong(format_args!("after batch {next}: {codes:?}"));
+    }
 }
