@@ -314,6 +314,7 @@ impl Controller {
         for record in records.iter() {
             if let MetadataRecord::Config(config) = record
                 && config.name == MIN_ISR
+                && !self.keeps_min_isr(config)
             {
                 let is_topic = config.resource_type == ResourceKind::Topic.code();
                 // An empty name clears them for all topics.
@@ -332,6 +333,22 @@ impl Controller {
         } else {
             let topics = names.iter().filter_map(|name| self.image().topic(name));
             records.extend(topics.flat_map(|topic| keep_candidates(topic)));
+        }
+    }
+
+    /// Whether the same min.insync.replicas applies before and after this record. Kafka clears the eligible replicas even
+    /// then, and loses their records if the leader's power fails.
+    fn keeps_min_isr(&self, record: &ConfigRecord) -> bool {
+        let of_cluster = self.image().config(&ConfigResource::all_brokers());
+        let of_cluster = of_cluster
+            .and_then(|values| values.get(MIN_ISR))
+            .map(|value| value.trim());
+        let new = record.value.as_deref().map(str::trim);
+        if record.resource_type == ResourceKind::Topic.code() {
+            let old = self.image().topic_value(&record.resource_name, MIN_ISR);
+            self.image().topic(&record.resource_name).is_some() && old.or(of_cluster) == new.or(of_cluster)
+        } else {
+            record.resource_name.is_empty() && of_cluster == new
         }
     }
 }
@@ -432,6 +449,29 @@ mod tests {
             assert_eq!(alter(&mut world, kind, name, &[(MIN_ISR, 0, Some("2"))]).0, 0);
             world.beat(0, false, false);
             assert_eq!(world.image().partition(topic, 0).unwrap().leader, 0);
+        }
+    }
+
+    #[test]
+    fn eligible_replicas_are_cleared_only_if_min_insync_replicas_changes() {
+        let (set, delete) = (0, 1);
+        for (kind, name, operation, value, stays) in [
+            (2, "a", set, Some("2"), true),
+            (2, "a", delete, None, true),
+            (2, "a", set, Some("1"), false),
+            (4, "", set, Some("2"), true),
+            (4, "", set, Some("1"), false),
+        ] {
+            let mut world = World::with_brokers(2);
+            assert_eq!(alter(&mut world, 4, "", &[(MIN_ISR, set, Some("2"))]).0, 0);
+            let topic = world.topic("a", 1, 2);
+            if operation == delete {
+                assert_eq!(alter(&mut world, 2, "a", &[(MIN_ISR, set, Some("2"))]).0, 0);
+            }
+            world.fence(1);
+            assert_eq!(alter(&mut world, kind, name, &[(MIN_ISR, operation, value)]).0, 0);
+            let eligible = &world.image().partition(topic, 0).unwrap().eligible_leaders;
+            assert_eq!(eligible.contains(&1), stays, "{name}: {value:?}");
         }
     }
 
