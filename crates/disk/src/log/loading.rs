@@ -36,6 +36,8 @@ pub trait Catalogue: Sync {
     fn settings(&self, topic: &str) -> Arc<LogSettings>;
     /// Whether other brokers have replicas of this partition.
     fn is_replicated(&self, topic: &str, partition: PartitionId) -> bool;
+    /// The id of the log dir that the controller has on record for this broker's replica.
+    fn dir_on_record(&self, topic: &str, partition: PartitionId) -> Option<Uuid>;
 }
 
 /// A log that could not be loaded.
@@ -433,7 +435,7 @@ impl LogDirs {
                     report
                         .warnings
                         .extend(given_up.err().map(|rejection| rejection.message));
-                } else if let Some(loser) = self.adopt(hosted, &mut report, now) {
+                } else if let Some(loser) = self.adopt(hosted, catalogue, &mut report, now) {
                     let name = loser.log.path().display().to_string();
                     report.warnings.push(format!(
                         "{name} is there twice; the more recent log stays, and this one is set aside"
@@ -468,12 +470,19 @@ impl LogDirs {
     }
 
     /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
-    /// partition. The one whose complete part ends in the later leader epoch stays, or else the longer one. The other
-    /// one is returned.
-    fn adopt(&self, hosted: Hosted, report: &mut LoadReport, now: Timestamp) -> Option<Hosted> {
+    /// partition. If they have diverged, the one in the log dir on record stays. Otherwise the one whose complete part ends in the
+    /// later leader epoch stays, or else the longer one. The other one is returned.
+    fn adopt(
+        &self,
+        hosted: Hosted,
+        catalogue: &dyn Catalogue,
+        report: &mut LoadReport,
+        now: Timestamp,
+    ) -> Option<Hosted> {
         let other = self.table_mut().logs.insert(hosted.clone())?;
+        let on_record = catalogue.dir_on_record(hosted.log.topic(), hosted.log.partition());
         let complete = |log: &Log| report.complete.get(&*log.path()).cloned().unwrap_or_default();
-        let rank = |log: &Log, rival: &Log| {
+        let rank = |Hosted { log, dir }: &Hosted, rival: &Log| {
             let Range { start, mut end } = complete(log);
             // Until a copy is flushed, the gaps that compaction has left in it look like losses.
             if end < log.end_offset() && shares_all_gaps(log, rival) {
@@ -491,10 +500,12 @@ impl LogDirs {
             let epoch = log.epoch_at(end - 1).or(log.epoch_at(end));
             // A follower that has begun at the end of its leader's log has no epochs. Then only the offsets can be compared.
             let epoch = epoch.filter(|_| rival.latest_epoch().is_some());
-            (was_used, has_beginning, epoch, end, is_whole)
+            // The rival's later epoch may never have been committed.
+            let overrules = on_record.is_some_and(|id| dir.id() == Some(id)) && have_diverged(log, rival);
+            (was_used, has_beginning, overrules, epoch, end, is_whole)
         };
         // The old folder of a move is opened last, and must not win a tie.
-        let (winner, loser) = if rank(&other.log, &hosted.log) >= rank(&hosted.log, &other.log) {
+        let (winner, loser) = if rank(&other, &hosted.log) >= rank(&hosted, &other.log) {
             (other, hosted)
         } else {
             (hosted, other)
@@ -580,6 +591,19 @@ impl LogDirs {
         let (log, report) = Log::open(place, settings, &how)?;
         Ok(Opened::Log(Box::new(log), report))
     }
+}
+
+/// Whether different leaders have written the last offset that both logs reach. The batches are compared,
+/// because the lists of leader epochs may differ after compaction.
+fn have_diverged(one: &Log, other: &Log) -> bool {
+    let last = one.end_offset().min(other.end_offset()) - 1;
+    let epoch = |log: &Log| {
+        let header = log
+            .header_at(last)
+            .filter(|header| (header.base_offset..header.next_offset()).contains(&last));
+        header.map(|header| header.leader_epoch)
+    };
+    epoch(one).zip(epoch(other)).is_some_and(|(one, other)| one != other)
 }
 
 /// Whether `log` has no damage, and `rival` has no intact record in the gaps between its segments.

@@ -115,6 +115,13 @@ impl Catalogue for KnownTopics<'_> {
         let known = self.image.topic(topic).and_then(|topic| topic.partition(partition));
         known.is_some_and(|partition| partition.replicas.len() > 1)
     }
+
+    fn dir_on_record(&self, topic: &str, partition: PartitionId) -> Option<Uuid> {
+        self.image
+            .topic(topic)?
+            .partition(partition)?
+            .directory_of(self.node_id)
+    }
 }
 
 impl Hosting {

@@ -20,9 +20,13 @@ use std::time::Duration;
 /// A catalogue that contains only the topic `t`.
 struct OneTopic {
     is_replicated: bool,
+    dir_on_record: Option<Uuid>,
 }
 
-const ONLY_REPLICA: OneTopic = OneTopic { is_replicated: false };
+const ONLY_REPLICA: OneTopic = OneTopic {
+    is_replicated: false,
+    dir_on_record: None,
+};
 
 impl Catalogue for OneTopic {
     fn topic_id(&self, topic: &str, _: PartitionId, found: Option<Uuid>) -> Option<Uuid> {
@@ -35,6 +39,10 @@ impl Catalogue for OneTopic {
 
     fn is_replicated(&self, _: &str, _: PartitionId) -> bool {
         self.is_replicated
+    }
+
+    fn dir_on_record(&self, _: &str, _: PartitionId) -> Option<Uuid> {
+        self.dir_on_record
     }
 }
 
@@ -130,13 +138,17 @@ impl Broker {
     }
 
     pub fn restart(self, clean: bool) -> (Broker, LoadReport) {
+        self.restart_with(clean, &ONLY_REPLICA)
+    }
+
+    fn restart_with(self, clean: bool, catalogue: &OneTopic) -> (Broker, LoadReport) {
         if clean {
             assert!(self.dirs.close_clean(20, 2, NOW).is_empty());
         }
         let Broker { folder, dirs } = self;
         drop(dirs);
         let dirs = open(&folder);
-        let report = dirs.load(&ONLY_REPLICA, 2, NOW);
+        let report = dirs.load(catalogue, 2, NOW);
         (Broker { folder, dirs }, report)
     }
 }
@@ -465,18 +477,25 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
 }
 
 #[test]
-fn of_two_logs_of_a_partition_the_one_with_the_later_leader_epoch_stays() {
-    let broker = Broker::start();
-    broker.create(0);
-    broker.fill(0, 8);
-    broker.move_without_flush();
-    let log = broker.dirs.get("t", 0).unwrap();
-    log.truncate_to(3, NOW).unwrap();
-    log.append(&batch(&[NOW], 100), &How::client(1), NOW).unwrap();
-    drop(log);
-    let (broker, _) = broker.restart(false);
-    let hosted = broker.dirs.hosted("t", 0).unwrap();
-    assert_eq!((hosted.dir.path(), hosted.log.end_offset()), (&*broker.path("two"), 4));
+fn of_two_logs_the_one_on_record_stays_if_they_diverge_and_otherwise_the_one_with_the_later_epoch() {
+    let one = Some(Uuid([1; 16]));
+    for (common, dir_on_record, dir, end) in [(3, None, "two", 4), (3, one, "one", 8), (8, one, "two", 9)] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 8);
+        broker.move_without_flush();
+        let log = broker.dirs.get("t", 0).unwrap();
+        log.truncate_to(common, NOW).unwrap();
+        log.append(&batch(&[NOW], 100), &How::client(1), NOW).unwrap();
+        drop(log);
+        let catalogue = OneTopic {
+            dir_on_record,
+            ..ONLY_REPLICA
+        };
+        let (broker, _) = broker.restart_with(false, &catalogue);
+        let hosted = broker.dirs.hosted("t", 0).unwrap();
+        assert_eq!((hosted.dir.path(), hosted.log.end_offset()), (&*broker.path(dir), end));
+    }
 }
 
 /// Moves a flushed log of 20 records, of which the first three are deleted, and adds a record. Then the power fails before the
@@ -1467,7 +1486,14 @@ fn a_folder_from_a_retired_log_dir_is_checked_but_not_cut() {
         }
         drop(broker.dirs);
         let dirs = open(&broker.folder);
-        dirs.load(&OneTopic { is_replicated: true }, 2, NOW);
+        dirs.load(
+            &OneTopic {
+                is_replicated: true,
+                ..ONLY_REPLICA
+            },
+            2,
+            NOW,
+        );
         let log = dirs.get("t", 0).unwrap();
         assert_eq!((log.doubtful_from(), log.end_offset()), (is_damaged.then_some(5), 20));
     }
