@@ -3,9 +3,9 @@
 use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
-use crate::replicas::flushed_end;
+use crate::replicas::{flushed_end, stored_start};
 use crate::run::Focus;
-use crate::topics::{PARTS, all_partitions};
+use crate::topics::{NUMBERS, PARTS, all_partitions};
 use ottla::cli;
 use ottla_base::system::simulated::hosts::{HostId, Life};
 use ottla_base::system::simulated::{disk, hosts};
@@ -306,6 +306,15 @@ impl Cluster {
             }
         }
         disk::lose_power(node, &self.folder(node)).expect("the folder of a dead node");
+        // A follower does not flush its log start offset at once, as in Kafka. While others are away, it may come to lead.
+        let is_away = |other: &HostId| *other != node && !self.is_running(*other);
+        if brokers().iter().any(is_away) {
+            for partition in NUMBERS.all_partitions() {
+                for folder in log_dirs::folders_of(node, &partition.to_string()) {
+                    self.history.forgive_deletions_above(partition, stored_start(&folder));
+                }
+            }
+        }
     }
 
     /// Makes the node lose power just before its next file change after `changes` more of them.

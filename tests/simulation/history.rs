@@ -146,6 +146,13 @@ impl History {
         *deleted = (*deleted).max(offset);
     }
 
+    /// A replica has lost the deletions above this offset, and may be elected before it has heard of them again.
+    pub fn forgive_deletions_above(&self, partition: Partition, offset: i64) {
+        if let Some(deleted) = self.lock().certainly_deleted.get_mut(&partition) {
+            *deleted = offset.min(*deleted);
+        }
+    }
+
     /// Records from this offset on were not flushed and had no other copy, so they may be lost.
     pub fn forgive_from(&self, partition: Partition, offset: i64) {
         let mut state = self.lock();
