@@ -17,6 +17,7 @@ use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
 use crate::storage::{checkpoint, folder, limits, partition_metadata};
 use ottla_base::locks::Mutex;
+use ottla_base::record::validate::Rejection;
 use ottla_base::system;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
@@ -435,13 +436,8 @@ impl LogDirs {
                     report
                         .warnings
                         .extend(given_up.err().map(|rejection| rejection.message));
-                } else if let Some(loser) = self.adopt(hosted, catalogue, &mut report, now) {
-                    let name = loser.log.path().display().to_string();
-                    report.warnings.push(format!(
-                        "{name} is there twice; the more recent log stays, and this one is set aside"
-                    ));
-                    report.found_twice.push((loser.log.topic_id(), loser.log.partition()));
-                    report.strays.extend(self.set_aside(&loser));
+                } else if let Some((winner, loser)) = self.adopt(hosted, catalogue, &mut report) {
+                    self.give_up(&loser, &winner, &mut report, now);
                 }
             }
             Ok(Opened::Stray(renamed)) => report.strays.push(renamed),
@@ -471,14 +467,8 @@ impl LogDirs {
 
     /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
     /// partition. If they have diverged, the one in the log dir on record stays. Otherwise the one whose complete part ends in the
-    /// later leader epoch stays, or else the longer one. The other one is returned.
-    fn adopt(
-        &self,
-        hosted: Hosted,
-        catalogue: &dyn Catalogue,
-        report: &mut LoadReport,
-        now: Timestamp,
-    ) -> Option<Hosted> {
+    /// later leader epoch stays, or else the longer one. Then it returns the winner and the loser.
+    fn adopt(&self, hosted: Hosted, catalogue: &dyn Catalogue, report: &mut LoadReport) -> Option<(Hosted, Hosted)> {
         let other = self.table_mut().logs.insert(hosted.clone())?;
         let on_record = catalogue.dir_on_record(hosted.log.topic(), hosted.log.partition());
         let complete = |log: &Log| report.complete.get(&*log.path()).cloned().unwrap_or_default();
@@ -519,11 +509,26 @@ impl LogDirs {
                 .warnings
                 .extend(advanced.err().map(|rejection| rejection.message));
         }
-        // Until now, only the loser may have had these records on a disk.
-        let flushed = winner.flush_as_replacement(now);
-        report.warnings.extend(flushed.err().map(|rejection| rejection.message));
-        self.table_mut().logs.insert(winner);
-        Some(loser)
+        self.table_mut().logs.insert(winner.clone());
+        Some((winner, loser))
+    }
+
+    /// Sets the second folder of a partition aside, once the winner is flushed. Until then, only the loser may have its records on a disk.
+    fn give_up(&self, loser: &Hosted, winner: &Hosted, report: &mut LoadReport, now: Timestamp) {
+        let name = loser.log.path().display().to_string();
+        report.found_twice.push((loser.log.topic_id(), loser.log.partition()));
+        if let Err(Rejection { message, .. }) = winner.flush_as_replacement(now) {
+            report.warnings.push(format!(
+                "{name} is there twice, and is kept because the other log cannot be flushed: {message}"
+            ));
+            loser.log.retire();
+            loser.mark_as_replaced();
+            return;
+        }
+        report.warnings.push(format!(
+            "{name} is there twice; the more recent log stays, and this one is set aside"
+        ));
+        report.strays.extend(self.set_aside(loser));
     }
 
     /// Closes a log and renames its folder to `-stray`, which keeps the records for an administrator. `None` if the

@@ -498,6 +498,21 @@ fn of_two_logs_the_one_on_record_stays_if_they_diverge_and_otherwise_the_one_wit
     }
 }
 
+#[test]
+fn the_old_folder_of_a_move_is_kept_if_the_new_one_cannot_be_flushed_at_the_start() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 8);
+    broker.move_without_flush();
+    std::fs::create_dir(broker.path("two/recovery-point-offset-checkpoint.tmp")).unwrap();
+    let (broker, report) = broker.restart(false);
+    assert_eq!(report.strays, Vec::<PathBuf>::new());
+    assert!(broker.path("one/t-0/.ottla_replaced").exists());
+    std::fs::remove_dir_all(broker.path("two/t-0")).unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 8);
+}
+
 /// Moves a flushed log of 20 records, of which the first three are deleted, and adds a record. Then the power fails before the
 /// new folder is flushed, and `harm` changes its files, which are sorted by name.
 fn lose_power_at_the_end_of_a_move(harm: impl FnOnce(Vec<PathBuf>)) -> Broker {
