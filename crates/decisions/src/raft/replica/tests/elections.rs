@@ -50,12 +50,12 @@ fn the_only_voter_ends_if_another_leader_knows_it_with_another_disk_or_has_a_lat
 }
 
 #[test]
-fn a_candidate_of_an_old_epoch_does_not_end_the_only_voter() {
-    for (epoch, is_fatal) in [(0, false), (7, true)] {
+fn a_candidate_with_an_old_epoch_or_an_old_log_does_not_end_the_only_voter() {
+    for (epoch, log_end, is_fatal) in [(0, (0, 50), false), (7, (0, 0), false), (7, (6, 50), true)] {
         let mut settings = settings(0, &[0]);
         settings.auto_join = true;
         let mut node = Node::start(settings, disk_with(&[]));
-        let request = vote_with(1, epoch, (0, 0), |vote| {
+        let request = vote_with(1, epoch, log_end, |vote| {
             vote.topics[0].partitions[0].voter_directory_id = Uuid([99; 16]);
         });
         let event = Event::Request {
