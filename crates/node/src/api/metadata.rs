@@ -1,7 +1,7 @@
 //! Metadata (key 3, v0–13): brokers, topics, partitions and their leaders. Creates unknown topics if
 //! `auto.create.topics.enable` and the request allow it.
 //!
-//! The response comes from one metadata image of this broker. It lists only unfenced brokers, each with its endpoint
+//! The response comes from one metadata image of this broker. It lists the unfenced brokers, or else itself, each with its endpoint
 //! for the listener that the client uses, because that is the network in which the client is.
 
 use crate::handling::creatable::creatable;

@@ -94,14 +94,19 @@ impl Metadata {
         Some((broker, self.told(peer, broker, endpoint)))
     }
 
-    /// All unfenced brokers, and their endpoints on the listener that `peer` uses.
+    /// All unfenced brokers, and their endpoints on the listener that `peer` uses. If there is none, it is this broker, because
+    /// librdkafka never connects again after an empty list.
     pub fn reachable_brokers<'a>(
         &'a self,
         peer: &'a Peer,
         image: &'a Image,
     ) -> impl Iterator<Item = (&'a Arc<Broker>, &'a Endpoint)> {
-        let reachable = image.reachable_brokers(&peer.listener);
-        reachable.map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
+        let mut reachable = image.reachable_brokers(&peer.listener).peekable();
+        let own = image.broker(self.node_id).filter(|_| reachable.peek().is_none());
+        let own = own.and_then(|own| Some((own, own.endpoint(&peer.listener)?)));
+        reachable
+            .chain(own)
+            .map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
     }
 
     /// The endpoint that `peer` is told for `broker`. For this broker it may differ from the registered `endpoint`.
