@@ -1,8 +1,8 @@
 //! Keeps the old segments of a follower's log while it copies these records again.
 //!
 //! The leader's log may be damaged, too, in another place. Then a spare segment may have the only good copy of some records.
-//! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end, and all of them are when
-//! the copy would nearly fill the disk. A copy of its transaction index lies beside each spare.
+//! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end, or as soon as the copy reaches it if
+//! the disk is nearly full. A copy of its transaction index lies beside each spare.
 
 use crate::log::replica::{ActiveProducer, Log, Writer, segment_of};
 use crate::storage::folder::{DELETED, SPARE, TXN_INDEX, file_name};
@@ -19,7 +19,7 @@ use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -44,6 +44,8 @@ pub(crate) struct Spares {
     stopped_at: Option<Bookmark>,
     /// The recovery point before the log was cut.
     flushed_to: Offset,
+    /// The end of the last spare that was deleted to make room.
+    given_up_to: Offset,
     /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
     pub(super) markers: BTreeMap<Offset, SpareBatch>,
 }
@@ -452,26 +454,38 @@ impl Log {
         self.remove_spares(&mut self.writer());
     }
 
-    /// Deletes all spares if the disk would be too full after these bytes were appended.
-    pub(super) fn make_room_for(&self, bytes: u64, writer: &mut Writer) {
+    /// If the disk would be too full after these bytes were appended, deletes the spare that the copy has reached. Later ones
+    /// stay, because no other follower may have their records. So it fails if the copy is in a part that has no spare.
+    pub(super) fn make_room_for(&self, bytes: u64, writer: &mut Writer) -> Result<(), Rejection> {
         if writer.spares.files.is_empty() || self.usable().is_err() || self.has_room_for(bytes) {
-            return;
+            return Ok(());
         }
-        warn!(
-            "{}: the disk is nearly full, so its old segments are not kept any longer",
-            self.name
-        );
-        self.remove_spares(writer);
+        let (end, spares) = (self.end_offset(), &mut writer.spares);
+        for offsets in spares.files.extract_if(.., |offsets| offsets.start <= end) {
+            spares.given_up_to = spares.given_up_to.max(offsets.end);
+            self.remove_spare(&offsets);
+        }
+        if end < spares.given_up_to || spares.files.is_empty() {
+            return Ok(());
+        }
+        let message =
+            "its disk is nearly full, so it cannot copy the missing records. Free some space, or lower the retention";
+        Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message))
     }
 
     fn remove_spares(&self, writer: &mut Writer) {
+        writer.spares.given_up_to = 0;
         for offsets in std::mem::take(&mut writer.spares.files) {
-            // If the disk has failed, the next append will say so.
-            let _ = self
-                .spare_paths(&offsets)
-                .iter()
-                .try_for_each(|path| remove_if_there(path));
+            self.remove_spare(&offsets);
         }
+    }
+
+    fn remove_spare(&self, offsets: &Range<Offset>) {
+        // If the disk has failed, the next append will say so.
+        let _ = self
+            .spare_paths(offsets)
+            .iter()
+            .try_for_each(|path| remove_if_there(path));
     }
 
     fn has_room_for(&self, bytes: u64) -> bool {

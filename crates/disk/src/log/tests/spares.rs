@@ -67,11 +67,26 @@ fn spares_that_cannot_add_a_batch_are_not_claimed() {
 }
 
 #[test]
-fn spares_never_fill_the_disk() {
-    let (world, _) = cut_log();
-    let (_, free) = disk_space(&world.log.path()).unwrap();
-    world.log.make_room_for(free, &mut world.log.writer());
-    assert!(!world.names().iter().any(|name| name.ends_with(".spare")));
+fn on_a_full_disk_each_spare_is_deleted_when_the_copy_reaches_it() {
+    let (world, whole) = cut_log();
+    let mut left = Vec::new();
+    for batch in &whole[1..] {
+        world.log.make_room_for(u64::MAX, &mut world.log.writer()).unwrap();
+        left.push(world.names().iter().filter(|name| name.ends_with(".spare")).count());
+        world.log.append_as_follower(batch, 0, NOW).unwrap();
+    }
+    left.dedup();
+    assert_eq!(left, [3, 2, 1, 0]);
+}
+
+#[test]
+fn on_a_full_disk_no_spare_is_given_up_for_records_that_are_missing_before_it() {
+    let (mut world, _) = cut_log();
+    let first = world.names().into_iter().filter(|name| name.ends_with(".spare")).min();
+    std::fs::remove_file(world.path(&first.unwrap())).unwrap();
+    world.restart();
+    assert!(world.log.make_room_for(u64::MAX, &mut world.log.writer()).is_err());
+    assert_eq!(world.names().iter().filter(|name| name.ends_with(".spare")).count(), 3);
 }
 
 #[test]
@@ -256,7 +271,8 @@ fn spares_are_kept_on_a_disk_that_is_95_percent_full() {
     let (total, free) = disk_space(&world.log.path()).unwrap();
     world
         .log
-        .make_room_for(free.saturating_sub(total / 20), &mut world.log.writer());
+        .make_room_for(free.saturating_sub(total / 20), &mut world.log.writer())
+        .unwrap();
     assert!(world.log.append_spare(Undelivered::Unknown, 0, NOW));
 }
 
