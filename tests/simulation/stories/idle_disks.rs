@@ -1,17 +1,22 @@
-//! Stories about disks that fail while no client writes. In random runs the next write finds such a failure at once.
+//! Stories about disks whose failure is noticed late. In random runs, a log dir goes offline at once.
 
 use crate::admins::Admin;
+use crate::configs::{TOPIC, set_config};
 use crate::log_dirs;
 use crate::movers::Mover;
-use crate::stories::{Stage, Story, TWO_LOG_DIRS, story};
+use crate::stories::{CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story};
 use crate::topics::NUMBERS;
 use ottla_base::system::simulated::{chance, disk};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub const ALL: &[Story] = &[story("idle-disk-dies", TWO_LOG_DIRS, |stage| {
-    Box::pin(idle_disk_dies(stage))
-})];
+pub const ALL: &[Story] = &[
+    story("idle-disk-dies", TWO_LOG_DIRS, |stage| Box::pin(idle_disk_dies(stage))),
+    story("follower-cannot-flush", CLUSTER, |stage| {
+        Box::pin(follower_cannot_flush(stage))
+    }),
+];
 
 /// A disk dies unnoticed, and a reassignment then keeps only the replica on that disk. The other replicas must not be deleted.
 async fn idle_disk_dies(stage: &Stage) {
@@ -38,4 +43,22 @@ async fn idle_disk_dies(stage: &Stage) {
     stage.cluster.start(broker);
     stage.let_lead(broker).await;
     stage.judge(partition).await;
+}
+
+/// The flush of the only follower fails, and its broker is too busy to take the log offline. The record must not be acknowledged.
+async fn follower_cannot_flush(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "flush.messages", "1").await;
+    set_config(TOPIC, NUMBERS.name, "segment.ms", "600000").await;
+    stage.let_lead(1).await;
+    stage.cluster.stop(3).await;
+    stage.write_sized(partition, 1, 200, PATIENCE).await;
+    let follower = stage.cluster.life(2).expect("a broker that runs");
+    follower.slowness_ms.store(3_000, Ordering::Relaxed);
+    disk::let_die(&stage.cluster.folder(2).join(partition.to_string())).expect("a log that works");
+    if stage.write_sized(partition, 1, 200, Duration::from_secs(1)).await {
+        stage
+            .history
+            .wrong("a record was acknowledged that its follower could not flush");
+    }
 }

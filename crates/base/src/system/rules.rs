@@ -77,6 +77,8 @@ pub enum Rule {
     FlushReplaced,
     /// A transaction whose marker was lost stays open if its coordinator cannot prove the outcome.
     ProveOutcomes,
+    /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.
+    FlushBeforeConfirming,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
     /// The tools' producer looks for a response that throttles it before it gives up a blocked write.

@@ -770,7 +770,7 @@ impl Log {
     }
 
     /// Fails with KAFKA_STORAGE_ERROR if the log has failed or is closed.
-    pub(crate) fn usable(&self) -> Result<(), Rejection> {
+    pub fn usable(&self) -> Result<(), Rejection> {
         let why = match self.failure.get() {
             Some(why) => why.as_str(),
             None if self.closed.load(Ordering::Acquire) => "it is closed",

@@ -13,8 +13,9 @@ use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
+use ottla_decisions::share::TOPIC as SHARE_GROUP_STATE;
 use ottla_disk::log::{Log, Missed, Undelivered};
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 use tracing::warn;
 
 /// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
@@ -41,8 +42,6 @@ pub(super) struct FollowerMemory {
     uncommitted_cut_in: AtomicI32,
     /// The leader epoch in which it has flushed its copy before joining the ISR.
     flushed_in: AtomicI32,
-    /// Whether that flush has failed. Then it must not fetch from the end of its log before another one succeeds.
-    owes_flush: AtomicBool,
     /// The leader epoch in which it has more records than its leader (`comparing.rs`).
     pub ahead_in: AtomicI32,
 }
@@ -57,7 +56,6 @@ impl FollowerMemory {
             end_checked_in: AtomicI32::new(-1),
             uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
-            owes_flush: AtomicBool::new(false),
             ahead_in: AtomicI32::new(-1),
         }
     }
@@ -122,13 +120,21 @@ pub struct Diverging {
 }
 
 impl Partition {
-    /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, or if its copy cannot
-    /// be flushed.
+    /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, if the log has failed,
+    /// or if a flush that is due fails.
     pub fn standing(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
-        if self.as_follower.owes_flush.load(Ordering::Relaxed) {
-            self.flush_copy(self.brokers.date())?;
-        }
-        self.follow(epoch, |_| Ok(()))
+        self.follow(epoch, |held| {
+            let (log, now) = (&held.log, self.brokers.date());
+            if !holds(Rule::FlushBeforeConfirming) {
+                return Ok(());
+            }
+            // The next fetch confirms all records, even those whose append was followed by an error or a crash.
+            if is_unflushed_copy(held) && log.end_offset() > log.recovery_point() {
+                may_take_long(|| log.flush(log.end_offset(), now))?;
+            }
+            flush_if_due(log, now)?;
+            log.usable()
+        })
     }
 
     /// Appends new records, then takes over the high watermark and the log start offset.
@@ -149,7 +155,7 @@ impl Partition {
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
                 flush_if_due(log, now)?;
             }
-            must_flush = held.is_being_added || (!held.is_in_isr && log.has_unflushed_copy());
+            must_flush = is_unflushed_copy(held);
             let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
             seen = committed > before;
@@ -157,7 +163,12 @@ impl Partition {
             if held.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             }
-            log.advance_log_start(leaders_start(fetched.log_start))
+            let start = leaders_start(fetched.log_start);
+            // Later records replace the deleted ones in this topic, so they must reach the disk before the new start does.
+            if start > log.log_start() && self.topic == SHARE_GROUP_STATE {
+                may_take_long(|| log.flush(log.end_offset(), now))?;
+            }
+            log.advance_log_start(start)
         })?;
         if seen {
             self.waiters.wake();
@@ -196,17 +207,10 @@ impl Partition {
         let is_due =
             flushed_in.load(Ordering::Relaxed) != epoch || (end > log.recovery_point() && log.has_unflushed_copy());
         if end >= committed && end > log.log_start() && is_due {
-            self.flush_copy(now)?;
+            may_take_long(|| log.flush(end, now))?;
             flushed_in.store(epoch, Ordering::Relaxed);
         }
         Ok(())
-    }
-
-    fn flush_copy(&self, now: Timestamp) -> Result<(), Rejection> {
-        let log = self.log();
-        let flushed = may_take_long(|| log.flush(log.end_offset(), now));
-        self.as_follower.owes_flush.store(flushed.is_err(), Ordering::Relaxed);
-        flushed
     }
 
     /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
@@ -498,6 +502,11 @@ fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
 fn append_spare(log: &Log, undelivered: Undelivered, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
     let has_grown = may_take_long(|| log.append_spare(undelivered, epoch, now));
     flush_if_due(log, now).map(|()| has_grown)
+}
+
+/// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
+fn is_unflushed_copy(held: &Held) -> bool {
+    held.is_being_added || (!held.is_in_isr && held.log.has_unflushed_copy())
 }
 
 /// Applies `flush.messages`. The next fetch tells the leader that this replica has the records, so it must wait for that.

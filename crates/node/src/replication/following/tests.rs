@@ -290,19 +290,41 @@ fn record_of_epoch(base_offset: Offset, leader_epoch: LeaderEpoch) -> Bytes {
 
 /// A follower outside the ISR, with one uncommitted record of an earlier leader epoch.
 fn returning(folder: &Scratch, is_compacted: bool) -> Partition {
+    returning_in("t", folder, is_compacted)
+}
+
+fn returning_in(topic: &str, folder: &Scratch, is_compacted: bool) -> Partition {
     let mut settings = LogSettings::default();
     settings.batches.compacted = is_compacted;
     let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
     let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
     log.append_as_follower(&record_at(0), 0, 0).unwrap();
     let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
-    let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+    let partition = Partition::new(topic.into(), Uuid::ONE, 0, log, brokers);
     partition.follow_metadata(&metadata::Partition {
         leader: LEADER,
         leader_epoch: 1,
         ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
     });
     partition
+}
+
+#[test]
+fn the_snapshots_of_share_groups_are_flushed_before_the_records_that_they_replace_are_deleted() {
+    for (topic, flushed) in [(SHARE_GROUP_STATE, 2), ("t", 0)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning_in(topic, &folder, false);
+        for (records, log_start) in [(record_at(1), 0), (Bytes::new(), 1)] {
+            let fetched = Fetched {
+                records,
+                high_watermark: 2,
+                log_start,
+            };
+            partition.append_fetched(1, &fetched, 0).unwrap();
+        }
+        let log = partition.log();
+        assert_eq!((log.log_start(), log.recovery_point()), (1, flushed), "{topic}");
+    }
 }
 
 #[test]
@@ -514,6 +536,32 @@ fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed
     assert!(partition.append_fetched(1, &fetched(2), 0).is_err());
     assert_eq!(partition.log().end_offset(), 3);
     assert!(partition.standing(1).is_err());
+}
+
+#[test]
+fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
+    for is_being_added in [false, true] {
+        let folder = Scratch::make().unwrap();
+        let partition = if is_being_added {
+            being_added(&folder)
+        } else {
+            returning(&folder, false)
+        };
+        partition.log().set_settings(Arc::new(LogSettings {
+            flush_messages: if is_being_added { i64::MAX } else { 1 },
+            ..LogSettings::default()
+        }));
+        let mut records = [record_at(1), record_at(2)].concat();
+        *records.last_mut().unwrap() ^= 1;
+        let fetched = Fetched {
+            records: records.into(),
+            high_watermark: 2,
+            log_start: 0,
+        };
+        assert!(partition.append_fetched(1, &fetched, 0).is_err());
+        assert_eq!(partition.standing(1).unwrap().end, 2);
+        assert_eq!(partition.log().recovery_point(), 2, "{is_being_added}");
+    }
 }
 
 #[test]
