@@ -18,7 +18,7 @@ use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::repairs;
 use crate::replicas;
-use crate::stories::{CLUSTER, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Story};
+use crate::stories::{CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Story};
 use crate::tools::Tools;
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
@@ -167,6 +167,7 @@ fn story_of(seed: u64) -> Option<&'static Story> {
         (Focus::Partitions, 7) => Some(&OUTAGE),
         (Focus::Partitions, 8) => Some(&FULL_STOP),
         (Focus::Partitions, 6) if seed % 20 == 16 => Some(&RESIZING),
+        (Focus::Partitions, 6) => Some(&DIFFERENT_LOSSES),
         (Focus::Partitions, 9) if seed % 20 == 19 => Some(&LOST_MARKERS),
         _ => None,
     }

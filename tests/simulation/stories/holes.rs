@@ -5,23 +5,33 @@ use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{BROKER, TOPIC, set_config};
 use crate::damage::{
-    Damage, clear_last_epoch, flip_bit, flip_in_last_batch, flip_second_offset, halve, nth_segment, take_copy,
+    Damage, clear_last_epoch, flip_bit, flip_in_last_batch, flip_second_offset, halve, nth_segment, segments, take_copy,
 };
 use crate::queues::{self, Queue};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::replicas::{compare, end_of};
+use crate::stories::full_stop::shuffled_brokers;
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{disk, net};
+use ottla_base::system::simulated::{chance, disk, net};
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+/// This story depends on its seed, and every twentieth seed plays it.
+pub const DIFFERENT_LOSSES: Story = story("two-lose-different-records", CLUSTER, |stage| {
+    Box::pin(two_lose_different_records(stage, chance::once_in(3)))
+});
+
 pub const ALL: &[Story] = &[
+    DIFFERENT_LOSSES,
+    story("one-lacks-the-end-and-one-the-middle", CLUSTER, |stage| {
+        Box::pin(two_lose_different_records(stage, false))
+    }),
     story("all-damaged-elsewhere", CLUSTER, |stage| {
         Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0)))
     }),
@@ -95,10 +105,13 @@ pub const ALL: &[Story] = &[
         Box::pin(leader_has_wrong_epoch_file(stage))
     }),
     story("leader-loses-disk-during-copy", CLUSTER, |stage| {
-        Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk))
+        Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk, "1"))
+    }),
+    story("leader-loses-disk-during-eligible-copy", CLUSTER, |stage| {
+        Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk, "2"))
     }),
     story("leader-loses-end-during-copy", CLUSTER, |stage| {
-        Box::pin(leader_fails_during_copy(stage, Damage::MissingLastSegment))
+        Box::pin(leader_fails_during_copy(stage, Damage::MissingLastSegment, "1"))
     }),
 ];
 
@@ -152,6 +165,61 @@ async fn all_lack_a_segment(stage: &Stage) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
     stage.judge(partition).await;
+}
+
+/// One broker is stopped early. Of the others, one loses an old segment, and one its newest records. No record is lost on all.
+async fn two_lose_different_records(stage: &Stage, is_last_leader_holed: bool) {
+    let partition = [&NUMBERS, &PARTS][chance::below(2) as usize].partition(0);
+    let [early, second, last] = shuffled_brokers();
+    for (batches, broker) in [(5, early), (4, second), (0, last)] {
+        stage
+            .write_sized(partition, batches, partition.topic.largest, PATIENCE)
+            .await;
+        stage.cluster.stop(broker).await;
+    }
+    let (holed, short) = if is_last_leader_holed {
+        (last, second)
+    } else {
+        (second, last)
+    };
+    let (number, newest) = (chance::below(3) as usize, 1 + chance::below(5) as usize);
+    stage.history.fault(format_args!(
+        "{partition}: {holed} loses segment {number}, and {short} its last {newest}; {last} has stopped last"
+    ));
+    damage(
+        stage,
+        (holed, partition),
+        number,
+        [remove, halve][chance::below(2) as usize],
+    );
+    let folder = stage.cluster.folder(short).join(partition.to_string());
+    let mut files = segments(&folder).expect("the folder of a node that does not run");
+    files.retain(|file| fs::metadata(file).is_ok_and(|about| about.len() > 0));
+    for file in files.iter().skip(1).rev().take(newest) {
+        remove(file).expect("a segment");
+    }
+    if chance::once_in(2) {
+        stage.history.fault(format_args!("{short} has not flushed them"));
+        look_like_a_power_failure(stage, short).expect("the folder of a node that does not run");
+    }
+    for broker in shuffled_brokers() {
+        stage.history.fault(format_args!("{broker} starts"));
+        stage.cluster.start(broker);
+        sleep(Duration::from_millis(chance::below(1_000))).await;
+    }
+    for broker in shuffled_brokers() {
+        stage.let_lead(broker).await;
+        stage.judge(partition).await;
+    }
+}
+
+/// Removes the signs of a clean stop, and of all flushes.
+fn look_like_a_power_failure(stage: &Stage, broker: HostId) -> io::Result<()> {
+    let dir = stage.cluster.folder(broker);
+    disk::note_loss(broker);
+    fs::remove_file(dir.join(".kafka_cleanshutdown"))?;
+    fs::write(dir.join("recovery-point-offset-checkpoint"), "0\n0\n")?;
+    disk::flush_all(&dir)
 }
 
 /// The last leader has lost its first four segments. The followers have only the first two, and must keep them.
@@ -440,10 +508,10 @@ async fn hole_has_the_marker(stage: &Stage) {
 
 /// Broker 2 has lost a segment and copies the log again. When it has passed that segment, the leader loses records that are
 /// left only in the spares of broker 2.
-async fn leader_fails_during_copy(stage: &Stage, loss: Damage) {
+async fn leader_fails_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     let partition = NUMBERS.partition(0);
     let name = partition.to_string();
-    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", min_isr).await;
     stage.cluster.stop(1).await;
     stage.write_sized(partition, 12, NUMBERS.largest, PATIENCE).await;
     set_config(TOPIC, NUMBERS.name, "follower.replication.throttled.replicas", "0:2").await;

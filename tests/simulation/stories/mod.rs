@@ -16,6 +16,7 @@ mod partitions;
 mod tools;
 
 pub use full_stop::FULL_STOP;
+pub use holes::DIFFERENT_LOSSES;
 pub use lost_markers::LOST_MARKERS;
 pub use only_replicas::RESIZING;
 pub use outage::OUTAGE;

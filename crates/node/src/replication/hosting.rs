@@ -468,6 +468,7 @@ impl Hosting {
             directory: target.or(hosted.dir.id()),
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
+            has_spares: hosted.log.end_of_spares().is_some(),
         });
         let placements = &self.brokers.placements;
         placements.follow(topic.id, known, image.offset, own, is_active)

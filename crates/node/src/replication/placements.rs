@@ -57,6 +57,8 @@ pub struct OwnLog {
     pub is_doubtful: bool,
     /// Whether it has no records at all.
     pub is_empty: bool,
+    /// Whether it keeps old segments while it copies their records again.
+    pub has_spares: bool,
     /// Whether it has more records than the leader, which makes way for it.
     pub is_ahead: bool,
 }
@@ -134,8 +136,8 @@ impl Placements {
         let has_copied = loss.is_out && known.isr.contains(&self.node_id);
         let is_whole = (leads || has_copied) && own.is_some_and(|log| !log.is_doubtful);
         // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
-        // have more.
-        let is_cut = own.is_none_or(|log| !log.is_doubtful);
+        // have more. One with spares takes them back if it is elected.
+        let is_cut = own.is_none_or(|log| !log.is_doubtful && !log.has_spares);
         let may_have_more = |rival: NodeId| is_active(rival).is_some() && (is_cut || !known.is_lost(rival));
         // An empty log is worse than any other, even one that is not in sync. It may be elected only when all of them are
         // there, so that the best one takes over (`comparing.rs`).
@@ -224,6 +226,7 @@ mod tests {
         directory: Some(REAL),
         is_doubtful: false,
         is_empty: false,
+        has_spares: false,
         is_ahead: false,
     };
 
