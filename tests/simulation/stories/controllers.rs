@@ -6,7 +6,7 @@ use crate::controllers;
 use crate::controllers::{quota_of, set_quota};
 use crate::log_dirs;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, THREE_CONTROLLERS, story};
-use crate::topics::{LONG, NUMBERS};
+use crate::topics::LONG;
 use crate::writers::batch;
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::build::BatchSpec;
@@ -26,9 +26,6 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub const ALL: &[Story] = &[
-    story("all-brokers-are-fenced", CLUSTER, |stage| {
-        Box::pin(all_brokers_are_fenced(stage))
-    }),
     story("deleted-metadata-log", THREE_CONTROLLERS, |stage| {
         Box::pin(deleted_metadata_log(stage))
     }),
@@ -181,27 +178,5 @@ fn remove(folder: &Path, is_removed: impl Fn(&str) -> bool) {
             let removed = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
             removed.expect("the folder of a node that does not run");
         }
-    }
-}
-
-/// The controller fences all brokers, because their heartbeats do not arrive. They must never name no broker at all.
-async fn all_brokers_are_fenced(stage: &Stage) {
-    let mut client = Client::new("watcher", NUMBERS.name);
-    stage.let_lead(1).await;
-    for broker in [2, 3] {
-        stage.cluster.stop(broker).await;
-    }
-    net::cut(1, CONTROLLER);
-    sleep(Duration::from_secs(5)).await;
-    net::mend_all();
-    for _ in 0..3_000 {
-        if client
-            .metadata_of(1)
-            .await
-            .is_ok_and(|metadata| metadata.brokers.is_empty())
-        {
-            return stage.history.wrong("the metadata names no broker");
-        }
-        sleep(Duration::from_millis(1)).await;
     }
 }

@@ -36,8 +36,9 @@ pub struct Endings {
     completed: Option<Timestamp>,
     /// The latest time from which the clock was set back.
     set_back_from: Option<Timestamp>,
-    /// The epochs of the transactions that had their own epoch, in ascending order, and whether they were committed.
-    own_outcomes: Vec<(Range<ProducerEpoch>, bool)>,
+    /// The transactions with their own epoch in each partition, oldest first. One that does not name a partition says nothing about
+    /// it, because it may have reused the epoch of a lost one.
+    own_outcomes: HashMap<(CompactString, PartitionId), Vec<Outcome>>,
     /// The transactions with a shared epoch in each partition since `start`, oldest first.
     partitions: HashMap<(CompactString, PartitionId), Vec<Ending>>,
 }
@@ -75,6 +76,12 @@ impl Start {
     }
 }
 
+/// The outcome of consecutive transactions that had their own epochs.
+struct Outcome {
+    commit: bool,
+    epochs: Range<ProducerEpoch>,
+}
+
 /// The outcome of a transaction with a shared epoch, or of several consecutive ones that ended in the same way.
 #[derive(Clone, Copy)]
 struct Ending {
@@ -102,6 +109,11 @@ impl Ending {
     }
 }
 
+fn partitions_of(record: &Transaction) -> impl Iterator<Item = (CompactString, PartitionId)> {
+    let topics = record.partitions.iter();
+    topics.flat_map(|(topic, partitions)| partitions.iter().map(move |partition| (topic.clone(), *partition)))
+}
+
 fn is_complete(record: &Transaction) -> bool {
     matches!(
         record.state,
@@ -120,7 +132,7 @@ impl Endings {
             has_own_epoch: false,
             completed: None,
             set_back_from: None,
-            own_outcomes: Vec::new(),
+            own_outcomes: HashMap::new(),
             partitions: HashMap::new(),
         };
         endings.add(first, gaps);
@@ -151,33 +163,30 @@ impl Endings {
 
     /// Call this before `epoch` and `has_own_epoch` are those of the record.
     fn note_outcome(&mut self, record: &Transaction) {
-        use TransactionStatus::{CompleteAbort, CompleteCommit, PrepareAbort, PrepareCommit};
-        let raises_epoch = record.producer.epoch > self.epoch;
+        use TransactionStatus::{PrepareAbort, PrepareCommit};
+        let (epoch, is_own) = (record.producer.epoch, record.version >= OWN_EPOCHS);
         match record.state {
             // The record has the epoch after that of its transaction.
-            PrepareCommit | CompleteCommit if record.version >= OWN_EPOCHS => {
-                self.add_own_outcome(record.producer.epoch.saturating_sub(1), true);
-            }
+            PrepareCommit if is_own => self.add_own_outcome(record, epoch.saturating_sub(1)),
             // If the coordinator aborts a transaction by itself, the record has the cluster's version and may skip epochs. So
             // only the previous record tells the transaction's epoch, and whether others shared it.
-            PrepareAbort | CompleteAbort if raises_epoch && self.has_own_epoch => {
-                self.add_own_outcome(self.epoch, false)
-            }
-            PrepareAbort if raises_epoch => self.add_ending(record, self.epoch),
-            PrepareCommit | PrepareAbort if record.version < OWN_EPOCHS => {
-                self.add_ending(record, record.producer.epoch)
-            }
+            PrepareAbort if epoch > self.epoch && self.has_own_epoch => self.add_own_outcome(record, self.epoch),
+            PrepareAbort if epoch > self.epoch => self.add_ending(record, self.epoch),
+            PrepareCommit | PrepareAbort if !is_own => self.add_ending(record, epoch),
             _ => {}
         }
     }
 
-    fn add_own_outcome(&mut self, epoch: ProducerEpoch, commit: bool) {
-        let end = epoch.saturating_add(1);
-        match self.own_outcomes.last_mut() {
-            Some((last, outcome)) if *outcome == commit && (last.start..=last.end).contains(&epoch) => {
-                last.end = last.end.max(end);
-            }
-            _ => self.own_outcomes.push((epoch..end, commit)),
+    fn add_own_outcome(&mut self, prepared: &Transaction, epoch: ProducerEpoch) {
+        let (commit, epochs) = (
+            prepared.state == TransactionStatus::PrepareCommit,
+            epoch..epoch.saturating_add(1),
+        );
+        for partition in partitions_of(prepared) {
+            let outcomes = self.own_outcomes.entry(partition).or_default();
+            let previous = outcomes.pop_if(|last| last.commit == commit && last.epochs.end == epoch);
+            let epochs = previous.map_or(epoch, |previous| previous.epochs.start)..epochs.end;
+            outcomes.push(Outcome { commit, epochs });
         }
     }
 
@@ -189,24 +198,24 @@ impl Endings {
             decided: prepared.updated,
             earlier_markers: self.completed.unwrap_or(prepared.started),
         };
-        for (topic, partitions) in &prepared.partitions {
-            for partition in partitions {
-                let endings = self.partitions.entry((topic.clone(), *partition)).or_default();
-                endings.pop_if(|last| (last.commit, last.epoch) == (next.commit, next.epoch));
-                endings.push(next);
-            }
+        for partition in partitions_of(prepared) {
+            let endings = self.partitions.entry(partition).or_default();
+            endings.pop_if(|last| (last.commit, last.epoch) == (next.commit, next.epoch));
+            endings.push(next);
         }
     }
 
     /// How this open transaction has ended.
     pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
         let epoch = unended.producer.epoch;
-        let own = self.own_outcomes.iter().find(|(epochs, _)| epochs.contains(&epoch));
-        let by_epoch = own.map_or(Fate::Unclear, |(_, commit)| Fate::Ended {
-            commit: *commit,
+        let partition = (unended.topic.clone(), unended.partition);
+        let mut own = self.own_outcomes.get(&partition).into_iter().flatten();
+        let own = own.find(|outcome| outcome.epochs.contains(&epoch));
+        let by_epoch = own.map_or(Fate::Unclear, |outcome| Fate::Ended {
+            commit: outcome.commit,
             epoch: epoch.saturating_add(1),
         });
-        let in_partition = self.partitions.get(&(unended.topic.clone(), unended.partition));
+        let in_partition = self.partitions.get(&partition);
         let mut of_epoch = in_partition
             .into_iter()
             .flatten()

@@ -6,10 +6,9 @@
 //! A hanging transaction holds back the last stable offset, so consumers with read_committed cannot get past it. After
 //! such a failure the broker asks the coordinator for the `Fate` of each open transaction, and writes the marker again.
 //!
-//! A wrong marker is worse than none, so the coordinator names an outcome only if its log has a record of it (`endings.rs`).
-//! A transaction that the coordinator has lost stays open, because it may have been committed.
+//! A wrong marker is worse than none, so the coordinator names an outcome only if its log shows that this marker was due in this
+//! partition (`endings.rs`). A transaction that the coordinator has lost stays open, because it may have been committed.
 
-use crate::transaction::endings::Endings;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
@@ -63,9 +62,10 @@ impl Transactions {
     /// that were found in the log when it was loaded.
     pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
         let known = self.by_producer(unended.producer.id).map(|(_, known)| known);
-        let fate = match self.endings.get(&unended.producer.id) {
-            Some(endings) => endings.fate(unended),
-            None => known.map_or(Fate::Unknown, |known| Endings::since(known, 0).fate(unended)),
+        let fate = match (self.endings.get(&unended.producer.id), known) {
+            (Some(endings), _) => endings.fate(unended),
+            (None, Some(_)) => Fate::Unclear,
+            (None, None) => Fate::Unknown,
         };
         let Some(current) = known.filter(|known| will_end(known, unended)) else {
             return fate;

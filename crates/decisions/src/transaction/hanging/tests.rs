@@ -33,16 +33,15 @@ fn loaded_with_gap(records: impl IntoIterator<Item = Transaction>) -> Transactio
 fn a_transaction_whose_records_were_compacted_away_is_not_taken_for_an_aborted_one() {
     let begun = Transaction::new(7, 1_000).with_next_epoch(None, 1_000, 0).unwrap();
     let unended = without_marker(begun.producer, NO_TIMESTAMP);
-    let committed = Fate::Ended { commit: true, epoch: 1 };
     let ended = |commit| begun.prepared(commit, OWN_EPOCHS, None, 5).completed(5);
-    for (mut last, epoch, expected) in [
-        (ended(true), 1, committed),
-        (ended(true), 2, Fate::Unclear),
-        (ended(false), 2, Fate::Unclear),
-        (begun.with_next_epoch(None, 1_000, 5).unwrap(), 2, Fate::Unclear),
+    for (mut last, epoch) in [
+        (ended(true), 1),
+        (ended(true), 2),
+        (ended(false), 2),
+        (begun.with_next_epoch(None, 1_000, 5).unwrap(), 2),
     ] {
         last.producer.epoch = epoch;
-        assert_eq!(loaded_with_gap([begun.clone(), last]).fate(&unended), expected);
+        assert_eq!(loaded_with_gap([begun.clone(), last]).fate(&unended), Fate::Unclear);
     }
 }
 
@@ -100,15 +99,19 @@ fn the_coordinator_reports_whether_an_open_transaction_is_hanging() {
         let next = driver.end("x", producer, commit, OWN_EPOCHS).unwrap();
         let ended = Fate::Ended { commit, epoch: 1 };
         driver.reload();
-        assert_eq!(fates(&mut driver, producer), [Fate::Pending, ended]);
+        assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unclear]);
         driver.settle();
-        assert_eq!(fates(&mut driver, producer), [ended; 2]);
+        assert_eq!(fates(&mut driver, producer), [ended, Fate::Unclear]);
         driver.add("x", next, &[0], OWN_EPOCHS);
-        assert_eq!(fates(&mut driver, producer), [ended; 2], "before the next marker");
+        assert_eq!(
+            fates(&mut driver, producer),
+            [ended, Fate::Unclear],
+            "before the next marker"
+        );
         driver.end("x", next, true, OWN_EPOCHS).unwrap();
         driver.settle();
         driver.reload();
-        assert_eq!(fates(&mut driver, producer), [ended; 2], "the log tells");
+        assert_eq!(fates(&mut driver, producer), [ended, Fate::Unclear], "the log tells");
         driver.compact();
         driver.reload();
         assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2], "it does not any more");
