@@ -71,6 +71,10 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     let Ok(log) = partition.log_for_clients() else {
         return Err("its log lacks records, so it waits for the other replicas".into());
     };
+    // A coordinator is loaded again after a write has failed. It must not act on that record unless it is stored now.
+    partition
+        .settle_flush()
+        .map_err(|rejection| rejection.message.to_string())?;
     let end = log.end_offset();
     let mut next = log.log_start();
     // The producers with pending records, and the offset of the first one.
@@ -205,8 +209,33 @@ mod tests {
     use ottla_base::system::Scratch;
     use ottla_base::types::Uuid;
     use ottla_decisions::group::Groups;
-    use ottla_disk::log::LogLocation;
+    use ottla_disk::log::{LogLocation, LogSettings};
     use std::sync::Arc;
+
+    #[test]
+    fn a_record_whose_flush_has_failed_is_not_loaded() {
+        for (flush_messages, can_flush) in [(1, true), (1, false), (i64::MAX, false)] {
+            let folder = Scratch::make().unwrap();
+            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+            let settings = LogSettings {
+                flush_messages,
+                ..LogSettings::default()
+            };
+            let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+            let mut batch = BatchBuilder::new(BatchSpec::default());
+            batch.push(0, None, None, &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+            if !can_flush {
+                // The open segment can still be read.
+                std::fs::remove_dir_all(log.path()).unwrap();
+                log.flush(1, 0).unwrap_err();
+            }
+            let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
+            let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+            let replayed = replay(&partition, |_, _: Event<'_, <Groups as Machine>::Record>| {});
+            assert_eq!((replayed.is_ok(), log.recovery_point()), (can_flush, can_flush.into()));
+        }
+    }
 
     #[test]
     fn a_transaction_ends_as_it_did_even_if_its_marker_is_damaged() {

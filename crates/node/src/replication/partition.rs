@@ -447,6 +447,16 @@ impl Partition {
         uncommitted
     }
 
+    /// Makes up for a flush that `flush.messages` demands and that has failed. Fails if the log has failed, because it may
+    /// then show records that are not on the disk.
+    pub(crate) fn settle_flush(&self) -> Result<(), Rejection> {
+        let log = self.log();
+        if log.end_offset() - log.recovery_point() >= log.settings().flush_messages {
+            may_take_long(|| self.flush(self.brokers.date()))?;
+        }
+        log.usable()
+    }
+
     /// Flushes all appended records, and then makes them visible to readers. An error takes the log offline.
     pub fn flush(&self, now: Timestamp) -> Result<(), Rejection> {
         let (log, epoch) = {
