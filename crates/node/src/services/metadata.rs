@@ -94,19 +94,14 @@ impl Metadata {
         Some((broker, self.told(peer, broker, endpoint)))
     }
 
-    /// All unfenced brokers, and their endpoints on the listener that `peer` uses. If there is none, it is this broker, because
-    /// librdkafka never connects again after an empty list.
+    /// The brokers to name to a client, and their endpoints on the listener that `peer` uses.
     pub fn reachable_brokers<'a>(
         &'a self,
         peer: &'a Peer,
         image: &'a Image,
     ) -> impl Iterator<Item = (&'a Arc<Broker>, &'a Endpoint)> {
-        let mut reachable = image.reachable_brokers(&peer.listener).peekable();
-        let own = image.broker(self.node_id).filter(|_| reachable.peek().is_none());
-        let own = own.and_then(|own| Some((own, own.endpoint(&peer.listener)?)));
-        reachable
-            .chain(own)
-            .map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
+        let listed = image.listed_brokers(self.node_id, &peer.listener);
+        listed.map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
     }
 
     /// The endpoint that `peer` is told for `broker`. For this broker it may differ from the registered `endpoint`.
