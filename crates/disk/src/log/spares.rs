@@ -33,6 +33,8 @@ const WINDOW: usize = 64 << 10;
 
 /// Spares must leave this share of the disk free.
 const FREE_PERCENT: u64 = 2;
+/// A copy with spares pauses before it takes the last bytes of a disk, or the last percent of a small one.
+const LAST_BYTES: u64 = 64 << 20;
 
 /// The spare segments of one log.
 #[derive(Debug, Default)]
@@ -44,8 +46,6 @@ pub(crate) struct Spares {
     stopped_at: Option<Bookmark>,
     /// The recovery point before the log was cut.
     flushed_to: Offset,
-    /// The end of the last spare that was deleted to make room.
-    given_up_to: Offset,
     /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
     pub(super) markers: BTreeMap<Offset, SpareBatch>,
 }
@@ -454,27 +454,26 @@ impl Log {
         self.remove_spares(&mut self.writer());
     }
 
-    /// If the disk would be too full after these bytes were appended, deletes the spare that the copy has reached. Later ones
-    /// stay, because no other follower may have their records. So it fails if the copy is in a part that has no spare.
+    /// If the disk would be nearly full after these bytes were appended, deletes the spare that the copy has reached. Later ones
+    /// stay, because no other follower may have their records. Fails if they leave no room at all.
     pub(super) fn make_room_for(&self, bytes: u64, writer: &mut Writer) -> Result<(), Rejection> {
         if writer.spares.files.is_empty() || self.usable().is_err() || self.has_room_for(bytes) {
             return Ok(());
         }
-        let (end, spares) = (self.end_offset(), &mut writer.spares);
-        for offsets in spares.files.extract_if(.., |offsets| offsets.start <= end) {
-            spares.given_up_to = spares.given_up_to.max(offsets.end);
+        let (end, files) = (self.end_offset(), &mut writer.spares.files);
+        for offsets in files.extract_if(.., |offsets| offsets.start <= end) {
             self.remove_spare(&offsets);
         }
-        if end < spares.given_up_to || spares.files.is_empty() {
+        let is_full = |(total, free): (u64, u64)| free.saturating_sub(bytes) < LAST_BYTES.min(total / 100);
+        if files.is_empty() || !disk_space(&self.path()).is_ok_and(is_full) {
             return Ok(());
         }
         let message =
-            "its disk is nearly full, so it cannot copy the missing records. Free some space, or lower the retention";
+            "its disk is full, so it cannot copy the missing records. Free some space, or lower the retention";
         Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message))
     }
 
     fn remove_spares(&self, writer: &mut Writer) {
-        writer.spares.given_up_to = 0;
         for offsets in std::mem::take(&mut writer.spares.files) {
             self.remove_spare(&offsets);
         }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::retain;
+use ottla_base::record::validate::Rejection;
 use ottla_base::types::Offset;
 
 const COUNT: Offset = 20;
@@ -66,12 +67,19 @@ fn spares_that_cannot_add_a_batch_are_not_claimed() {
     assert_eq!(world.log.end_with_spares(0), 15);
 }
 
+/// Prepares for an append that leaves only this many thousandths of the disk free.
+fn make_room_but_for(world: &World, thousandths: u64) -> Result<(), Rejection> {
+    let (total, free) = disk_space(&world.log.path()).unwrap();
+    let bytes = free.saturating_sub(total / 1_000 * thousandths);
+    world.log.make_room_for(bytes, &mut world.log.writer())
+}
+
 #[test]
-fn on_a_full_disk_each_spare_is_deleted_when_the_copy_reaches_it() {
+fn on_a_nearly_full_disk_each_spare_is_deleted_when_the_copy_reaches_it() {
     let (world, whole) = cut_log();
     let mut left = Vec::new();
     for batch in &whole[1..] {
-        world.log.make_room_for(u64::MAX, &mut world.log.writer()).unwrap();
+        make_room_but_for(&world, 15).unwrap();
         left.push(world.names().iter().filter(|name| name.ends_with(".spare")).count());
         world.log.append_as_follower(batch, 0, NOW).unwrap();
     }
@@ -85,7 +93,8 @@ fn on_a_full_disk_no_spare_is_given_up_for_records_that_are_missing_before_it() 
     let first = world.names().into_iter().filter(|name| name.ends_with(".spare")).min();
     std::fs::remove_file(world.path(&first.unwrap())).unwrap();
     world.restart();
-    assert!(world.log.make_room_for(u64::MAX, &mut world.log.writer()).is_err());
+    assert!(make_room_but_for(&world, 15).is_ok());
+    assert!(make_room_but_for(&world, 0).is_err());
     assert_eq!(world.names().iter().filter(|name| name.ends_with(".spare")).count(), 3);
 }
 
@@ -268,11 +277,7 @@ fn a_log_that_was_once_compacted_takes_only_the_damaged_batch_from_a_spare() {
 #[test]
 fn spares_are_kept_on_a_disk_that_is_95_percent_full() {
     let (world, _) = cut_log();
-    let (total, free) = disk_space(&world.log.path()).unwrap();
-    world
-        .log
-        .make_room_for(free.saturating_sub(total / 20), &mut world.log.writer())
-        .unwrap();
+    make_room_but_for(&world, 50).unwrap();
     assert!(world.log.append_spare(Undelivered::Unknown, 0, NOW));
 }
 
