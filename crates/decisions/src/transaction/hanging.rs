@@ -58,9 +58,19 @@ fn will_end(current: &Transaction, unended: &Unended) -> bool {
 }
 
 impl Transactions {
+    /// Returns the `fate` of an open transaction, and remembers it if it stays open.
+    pub(in crate::transaction) fn check(&mut self, unended: &Unended) -> Fate {
+        let (fate, Producer { id, epoch }) = (self.fate(unended), unended.producer);
+        if fate == Fate::Unclear {
+            let latest = self.left_open.entry(id).or_insert(epoch);
+            *latest = epoch.max(*latest);
+        }
+        fate
+    }
+
     /// Tells how an open transaction will end or has ended. It uses the producer's current transaction, and the endings
     /// that were found in the log when it was loaded.
-    pub(in crate::transaction) fn fate(&self, unended: &Unended) -> Fate {
+    fn fate(&self, unended: &Unended) -> Fate {
         let known = self.by_producer(unended.producer.id).map(|(_, known)| known);
         let fate = match (self.endings.get(&unended.producer.id), known) {
             (Some(endings), _) => endings.fate(unended),

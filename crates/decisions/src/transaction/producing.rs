@@ -38,10 +38,10 @@ impl Transactions {
             return Reply::Refused(aborted.err().unwrap_or(ErrorCode::ConcurrentTransactions));
         }
         let held = begin.held.map(|held| held.epoch);
-        let power_failed_at = turn.world.power_failed_at.filter(|_| held.is_none());
-        let skipped = power_failed_at.and_then(|time| known.after_power_failure(time));
+        let skipped = held.is_none().then(|| self.without_lost_epochs(turn, known)).flatten();
+        let keeps_id = held.is_some() || skipped.is_some() || self.left_open.contains_key(&known.producer.id);
+        let is_outdated = !keeps_id && self.outdated.contains(&known.producer.id);
         let known = skipped.as_ref().unwrap_or(known);
-        let is_outdated = held.is_none() && self.outdated.contains(&known.producer.id);
         let is_used_up = known.is_exhausted() && held.is_none_or(|held| held == known.producer.epoch);
         let next = if is_outdated || is_used_up || begin.held.is_some_and(|held| known.owes_next_id(held)) {
             let Some(fresh) = begin.fresh else {
@@ -58,6 +58,16 @@ impl Transactions {
         match turn.write(id, next, false) {
             Ok(()) => Reply::Producer(producer),
             Err(error) => Reply::Refused(error),
+        }
+    }
+
+    /// Skips the epochs that partitions may know although this coordinator has lost them. `None` if there are none, or if too
+    /// little is known about them.
+    fn without_lost_epochs(&self, turn: &Turn<'_>, known: &Transaction) -> Option<Transaction> {
+        let left_open = self.left_open.get(&known.producer.id);
+        match left_open.filter(|epoch| **epoch >= known.producer.epoch) {
+            Some(epoch) => Some(known.beyond(*epoch)),
+            None => known.after_power_failure(turn.world.power_failed_at?),
         }
     }
 

@@ -99,11 +99,14 @@ impl Transaction {
         } else {
             self.started
         };
-        (self.producer.epoch != NO_EPOCH && last_active <= time).then(|| {
-            let mut skipped = self.clone();
-            skipped.producer.epoch = skip_lost_epochs(self.producer.epoch);
-            skipped
-        })
+        (self.producer.epoch != NO_EPOCH && last_active <= time).then(|| self.beyond(self.producer.epoch))
+    }
+
+    /// Skips the epochs that may have followed this one.
+    pub fn beyond(&self, epoch: ProducerEpoch) -> Transaction {
+        let mut skipped = self.clone();
+        skipped.producer.epoch = skip_lost_epochs(epoch);
+        skipped
     }
 
     /// Whether a request can be from this producer: the current one, or the previous one, if it has used up its epochs.

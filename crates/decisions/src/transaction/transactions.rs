@@ -10,7 +10,7 @@ use crate::transaction::turn::Turn;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
-use ottla_base::types::{ErrorCode, ProducerId};
+use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Timers of the transaction coordinator.
@@ -45,6 +45,9 @@ pub struct Transactions {
     pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
     /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
+    /// The producers with a transaction that stays open in a partition, and its epoch. They keep their id, because only their next
+    /// marker can end it.
+    pub(in crate::transaction) left_open: HashMap<ProducerId, ProducerEpoch>,
     /// How many gaps the log has had so far while it is loaded.
     gaps: u64,
     /// Whether `apply` no longer collects `endings`, because the log is loaded or no `Fate` will be asked for.
@@ -145,7 +148,7 @@ impl Machine for Transactions {
             Command::End(end) => Some(self.end(turn, &end)),
             Command::Describe(id) => Some(Reply::Described(self.describe(id))),
             Command::List(filter, from) => Some(Reply::Listed(self.list(turn, &filter, &from))),
-            Command::Fate(unended) => Some(Reply::Fate(self.fate(&unended))),
+            Command::Fate(unended) => Some(Reply::Fate(self.check(&unended))),
             Command::ForgetEndings => {
                 self.endings = HashMap::new();
                 Some(Reply::Done)

@@ -466,6 +466,24 @@ fn a_timeout_in_a_shared_epoch_aborts_only_the_partitions_of_its_transaction() {
 }
 
 #[test]
+fn a_producer_keeps_its_id_if_its_next_marker_may_have_to_end_a_lost_transaction() {
+    for (lost_epoch, has_power_failure) in [(Some(5_000), false), (Some(5_000), true), (None, true)] {
+        let (mut driver, producer) = reloaded_after_a_commit();
+        driver.world.has_lost_records = true;
+        driver.world.power_failed_at = has_power_failure.then_some(driver.world.now);
+        driver.reload();
+        if let Some(epoch) = lost_epoch {
+            assert_eq!(
+                fate(&mut driver, Producer { epoch, ..producer }, 0, None),
+                Fate::Unclear
+            );
+        }
+        let next = driver.begin("x", None).unwrap();
+        assert_eq!((next.id, next.epoch), (producer.id, lost_epoch.unwrap_or(0) + 1_001));
+    }
+}
+
+#[test]
 fn setting_the_clock_back_does_not_confuse_transactions_with_earlier_ones() {
     let mut driver = Driver::new();
     let producer = driver.begin("x", None).unwrap();
