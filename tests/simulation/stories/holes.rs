@@ -32,6 +32,9 @@ pub const ALL: &[Story] = &[
     story("one-lacks-the-end-and-one-the-middle", CLUSTER, |stage| {
         Box::pin(two_lose_different_records(stage, false))
     }),
+    story("hole-reaches-beyond-the-leaders-end", CLUSTER, |stage| {
+        Box::pin(hole_reaches_beyond_the_leaders_end(stage))
+    }),
     story("all-damaged-elsewhere", CLUSTER, |stage| {
         Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0)))
     }),
@@ -211,6 +214,19 @@ async fn two_lose_different_records(stage: &Stage, is_last_leader_holed: bool) {
         stage.let_lead(broker).await;
         stage.judge(partition).await;
     }
+}
+
+/// The last leader has lost its end, and the only follower with these records has lost the first of them. The others must stay.
+async fn hole_reaches_beyond_the_leaders_end(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    for (broker, batches) in [(1, 2), (2, 6), (3, 0)] {
+        stage.write_sized(partition, batches, NUMBERS.largest, PATIENCE).await;
+        stage.cluster.stop(broker).await;
+    }
+    (0..2).for_each(|_| damage(stage, (2, partition), 3, remove));
+    (0..4).for_each(|_| damage(stage, (3, partition), 4, remove));
+    look_like_a_power_failure(stage, 3).expect("the folder of a node that does not run");
+    start_and_expect(stage, partition, &[0, 1, 2, 3, 5, 6, 7]).await;
 }
 
 /// Removes the signs of a clean stop, and of all flushes.

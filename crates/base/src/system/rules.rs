@@ -77,7 +77,7 @@ pub enum Rule {
     FlushReplaced,
     /// A transaction whose marker was lost stays open if its coordinator cannot prove the outcome.
     ProveOutcomes,
-    /// In a comparison of logs, a follower with a hole names the end of its log if the leader has the missing records.
+    /// In a comparison of logs, a follower with a hole names the end of its log if that continues the log of the leader.
     NameEndBehindHole,
     /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.
     FlushBeforeConfirming,

@@ -373,11 +373,8 @@ impl Partition {
                 ..standing
             });
         }
-        // If this replica takes over, the leader still has what is missing here, and then gets the later records.
-        let complements = is_prefix
-            && log.has_lost_records()
-            && log.missing_until().is_none_or(|until| until <= theirs.end)
-            && holds(Rule::NameEndBehindHole);
+        // If this replica takes over, the leader keeps what it has of the missing records, and then gets the later ones.
+        let complements = is_prefix && log.has_lost_records() && holds(Rule::NameEndBehindHole);
         // A log with a hole is still better than an empty one, and so are spares.
         let end = if spares_go_on || complements || theirs.log_start == theirs.end {
             log.end_with_spares(epoch)
