@@ -174,7 +174,9 @@ async fn all_lack_a_segment(stage: &Stage) {
 async fn two_lose_different_records(stage: &Stage, is_last_leader_holed: bool) {
     let partition = [&NUMBERS, &PARTS][chance::below(2) as usize].partition(0);
     let [early, second, last] = shuffled_brokers();
-    for (batches, broker) in [(5, early), (4, second), (0, last)] {
+    stage.let_lead(last).await;
+    let before = 1 + chance::below(5) as i32;
+    for (batches, broker) in [(before, early), (9 - before, second), (0, last)] {
         stage
             .write_sized(partition, batches, partition.topic.largest, PATIENCE)
             .await;
@@ -189,12 +191,14 @@ async fn two_lose_different_records(stage: &Stage, is_last_leader_holed: bool) {
     stage.history.fault(format_args!(
         "{partition}: {holed} loses segment {number}, and {short} its last {newest}; {last} has stopped last"
     ));
-    damage(
-        stage,
-        (holed, partition),
-        number,
-        [remove, halve][chance::below(2) as usize],
-    );
+    // A known limit: in a compacted log, a missing segment looks like a gap, and only a replica without losses can fill it.
+    let may_remove = partition.topic != &PARTS || number < before as usize;
+    let how = if may_remove && chance::once_in(2) {
+        remove
+    } else {
+        halve
+    };
+    damage(stage, (holed, partition), number, how);
     let folder = stage.cluster.folder(short).join(partition.to_string());
     let mut files = segments(&folder).expect("the folder of a node that does not run");
     files.retain(|file| fs::metadata(file).is_ok_and(|about| about.len() > 0));

@@ -55,6 +55,7 @@ struct Floor {
     offset: Offset,
     /// Followers that may fetch below the offset, because they copy their own damage again and have spares for the hole.
     exempt: Vec<NodeId>,
+    /// When a follower last made progress from there, or had reached the end of the log.
     heard: Uptime,
     /// The highest offset that was fetched, and when that was for the first time.
     furthest: (Offset, Uptime),
@@ -208,7 +209,7 @@ impl Leader {
         (self.epoch_start, self.own_end) = (end, end);
     }
 
-    /// Refuses fetches below this offset, as long as a follower fetches above it. The leader's log has a hole, so a follower
+    /// Refuses fetches below this offset, as long as a follower makes progress above it. The leader's log has a hole, so a follower
     /// that is further behind would copy it without these records, and could then be elected.
     pub(crate) fn refuse_below(&mut self, offset: Option<Offset>, exempt: Vec<NodeId>, now: Uptime) {
         self.floor = offset.map(|offset| Floor {
@@ -247,9 +248,12 @@ impl Leader {
         if offset < floor.offset && !floor.exempt.contains(&id) {
             return self.floor.take_if(|floor| now - floor.heard > longest_lag_ms).is_some();
         }
-        floor.heard = now;
-        if offset > floor.furthest.0 {
-            floor.furthest = (offset, now);
+        // A follower that is stuck at the damage must not keep out one that could repair it from its spares.
+        if reached > floor.furthest.0 || reached == self.own_end {
+            floor.heard = now;
+        }
+        if reached > floor.furthest.0 {
+            floor.furthest = (reached, now);
         }
         true
     }
