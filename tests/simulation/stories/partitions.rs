@@ -18,8 +18,10 @@ use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, TWO_LOG_DIRS, story
 use crate::topics;
 use crate::topics::{BRIEF, LATEST, NUMBERS, PARTS, Partition};
 use crate::writers::{batch, produced};
+use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::system::simulated::{chance, disk, net};
+use ottla_base::types::ErrorCode;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -31,6 +33,12 @@ pub const ALL: &[Story] = &[
     }),
     story("roll-short-of-files", ALONE, |stage| {
         Box::pin(roll_short_of_files(stage))
+    }),
+    story("follower-returns-between-batches", CLUSTER, |stage| {
+        Box::pin(follower_returns_between_batches(stage))
+    }),
+    story("leader-changes-between-batches", CLUSTER, |stage| {
+        Box::pin(leader_changes_between_batches(stage))
     }),
     story("new-topic-short-of-files", CLUSTER, |stage| {
         Box::pin(new_topic_short_of_files(stage))
@@ -791,32 +799,75 @@ async fn retention_and_power_failure(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A batch is refused because its segment cannot be created. The one that the producer has sent behind it must be refused in the
-/// same way, because librdkafka raises its epoch if a batch is out of order.
-async fn roll_short_of_files(stage: &Stage) {
-    const KAFKA_STORAGE_ERROR: i16 = 56;
-    let (partition, mut client) = (NUMBERS.partition(0), Client::new("pipelined", NUMBERS.name));
-    stage.write(partition, 1).await;
-    let mut send = async |base_sequence: i32| {
-        let spec = BatchSpec {
-            producer_id: 1_000_000,
-            producer_epoch: 0,
-            base_sequence,
-            ..BatchSpec::default()
-        };
-        // Each batch fills a segment.
-        let batch = batch(spec, &[format!("pipelined/{base_sequence}")], Some(NUMBERS.largest));
-        let answer = produced(&mut client, 1, (partition, &batch), None).await;
-        answer.map(|answer| answer.error_code)
+/// A batch of an idempotent producer that fills a segment.
+fn numbered_batch(base_sequence: i32) -> Bytes {
+    let spec = BatchSpec {
+        producer_id: 1_000_000,
+        producer_epoch: 0,
+        base_sequence,
+        ..BatchSpec::default()
     };
-    let mut next = 0;
-    while next < 200 && send(next).await == Some(0) {
+    batch(spec, &[format!("pipelined/{base_sequence}")], Some(NUMBERS.largest))
+}
+
+/// Sends such a batch to broker 1, and returns the error code.
+async fn send_numbered(client: &mut Client, sequence: i32) -> Option<ErrorCode> {
+    let batch = numbered_batch(sequence);
+    let answer = produced(client, 1, (NUMBERS.partition(0), &batch), None).await?;
+    Some(ErrorCode::from_code(answer.error_code))
+}
+
+/// The batch that was sent behind a refused one must get the same error, even if the partition does not know its
+/// producer yet. Then the producer sends both again.
+async fn expect_same_refusal(stage: &Stage, client: &mut Client, refused: i32, error: ErrorCode) {
+    let accepted = ErrorCode::None;
+    for (sequence, expected) in [(refused + 1, error), (refused, accepted), (refused + 1, accepted)] {
+        let code = send_numbered(client, sequence).await;
+        if code != Some(expected) {
+            stage.history.wrong(format_args!("batch {sequence} gets {code:?}"));
+        }
+    }
+}
+
+/// A batch is refused because its segment cannot be created.
+async fn roll_short_of_files(stage: &Stage) {
+    stage.write(NUMBERS.partition(0), 1).await;
+    let (mut client, mut next) = (Client::new("pipelined", NUMBERS.name), 0);
+    while next < 200 && send_numbered(&mut client, next).await != Some(ErrorCode::KafkaStorageError) {
         disk::run_short_of_files(1, true);
         next += 1;
     }
     disk::run_short_of_files(1, false);
-    let codes = [send(next + 1).await, send(next).await, send(next + 1).await];
-    if codes != [Some(KAFKA_STORAGE_ERROR), Some(0), Some(0)] {
-        stage.history.wrong(format_args!("after batch {next}: {codes:?}"));
+    expect_same_refusal(stage, &mut client, next, ErrorCode::KafkaStorageError).await;
+}
+
+/// A producer's first batch is refused for lack of in-sync replicas, and the next one arrives when there are enough again.
+async fn follower_returns_between_batches(stage: &Stage) {
+    let mut client = Client::new("pipelined", NUMBERS.name);
+    stage.let_lead(1).await;
+    stage.cluster.stop(2).await;
+    stage.cluster.stop(3).await;
+    send_numbered(&mut client, 0).await;
+    [2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    stage.let_lead(1).await;
+    expect_same_refusal(stage, &mut client, 0, ErrorCode::NotEnoughReplicas).await;
+}
+
+/// A producer's first batch arrives before the broker leads, and the next one afterwards.
+async fn leader_changes_between_batches(stage: &Stage) {
+    let mut client = Client::new("pipelined", NUMBERS.name);
+    stage.let_lead(2).await;
+    send_numbered(&mut client, 0).await;
+    stage.let_lead(1).await;
+    expect_same_refusal(stage, &mut client, 0, ErrorCode::NotLeaderOrFollower).await;
+    // The next leader accepts a batch that this one has refused.
+    stage.let_lead(2).await;
+    send_numbered(&mut client, 2).await;
+    produced(&mut client, 2, (NUMBERS.partition(0), &numbered_batch(2)), None).await;
+    stage.let_lead(1).await;
+    if send_numbered(&mut client, 3).await != Some(ErrorCode::None) {
+        stage
+            .history
+            .wrong("a batch is refused although none is missing before it");
     }
 }

@@ -17,10 +17,6 @@ use ottla_base::record::validate;
 use ottla_base::record::validate::{Accepted, Origin, Rejection};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
-/// For this long after a refused write, a batch that is out of order may be one that was sent behind the refused one. It is the
-/// default of a producer's `request.timeout.ms`.
-const IN_FLIGHT_MS: i64 = 30_000;
-
 /// How a leader appends a batch: its leader epoch, the source of the batch, and the proof that a transaction may begin.
 #[derive(Clone, Copy, Debug)]
 pub struct How {
@@ -172,8 +168,7 @@ impl Log {
             Some(Verdict::Fresh(change)) => Some(change),
             None => None,
         };
-        self.guarded(self.write(writer, &batch, change, settings, now))
-            .inspect_err(|_| writer.refused_at = Some(now))?;
+        self.guarded(self.write(writer, &batch, change, settings, now))?;
         if header.is_control() && (how.transaction_version < 2 || header.producer_epoch == i16::MAX) {
             writer.producers.verifications.withdraw(header.producer_id);
         }
@@ -264,17 +259,10 @@ impl Log {
     ) -> Result<Verdict, Rejection> {
         let producers = &mut writer.producers;
         producers.check(batch, judge).or_else(|rejection| {
-            if rejection.code != ErrorCode::OutOfOrderSequenceNumber {
-                return Err(rejection);
-            }
-            // Otherwise librdkafka would raise its epoch, and write batches twice that have timed out in other partitions.
-            let recently = judge.now.saturating_sub(IN_FLIGHT_MS)..=judge.now;
-            if writer.refused_at.is_some_and(|time| recently.contains(&time)) {
-                let message = "An earlier batch may have been refused for lack of file descriptors";
-                return Err(Rejection::new(ErrorCode::KafkaStorageError, message));
-            }
             let expired_at = judge.now.saturating_sub(settings.producer_id_expiration_ms);
-            if producers.forget_outdated(&batch.header, expired_at) {
+            if rejection.code == ErrorCode::OutOfOrderSequenceNumber
+                && producers.forget_outdated(&batch.header, expired_at)
+            {
                 return producers.check(batch, judge);
             }
             Err(rejection)

@@ -184,8 +184,6 @@ pub(crate) struct Writer {
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
     pub spares: Spares,
-    /// When a leader's append last failed. The log stays online only if the cause was a lack of file descriptors.
-    pub refused_at: Option<Timestamp>,
 }
 
 /// Initial state of a `Log`, assembled by `create` and `open`.
@@ -292,7 +290,6 @@ impl Log {
             folder_changed: true,
             flushing_to: from.recovery_point,
             spares: Spares::default(),
-            refused_at: None,
         };
         let dir = place.kept.as_ref().and_then(|kept| kept.dir.upgrade());
         let extent = dir.and_then(|dir| dir.extents.claim(place.topic_id, place.partition));

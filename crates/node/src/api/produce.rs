@@ -24,6 +24,7 @@ use crate::services::{Coordination, Metadata, Partitions};
 use crate::session::context::Context;
 use crate::session::outcome::{Reply, encoded};
 use crate::session::peer::Peer;
+use crate::session::refused_batches::Numbered;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::blocking::Attempt;
@@ -94,6 +95,7 @@ pub async fn handle(
     };
     for large in std::mem::take(&mut appender.to_append) {
         let appended = appender.append_large(&large).await;
+        appender.note_refusal(&appended, || large.numbered);
         if let Some(answer) = answer_at(&mut response, large.place) {
             *answer = appender.answer(answer.index, appended);
         }
@@ -296,6 +298,7 @@ type PositionInRequest = (usize, usize);
 struct ToAppend {
     partition: Arc<Partition>,
     records: Bytes,
+    numbered: Option<Numbered>,
     /// Whether the batch is known to belong to an ongoing transaction.
     proof: Proof,
     place: PositionInRequest,
@@ -369,9 +372,11 @@ impl Appender<'_> {
             None => Err(ErrorCode::UnknownTopicOrPartition),
         };
         let answers = topic.partition_data.iter().enumerate().map(|(index, data)| {
+            let numbered = || Numbered::of(topic, data);
             let appended = target
                 .map_err(Refusal::from)
-                .and_then(|id| self.append(&name, id, data, (place, index)));
+                .and_then(|id| self.append(&name, id, data, (place, index), numbered));
+            self.note_refusal(&appended, numbered);
             self.answer(data.index, appended)
         });
         let partition_responses = answers.collect();
@@ -379,6 +384,16 @@ impl Appender<'_> {
             name,
             topic_id: topic.topic_id,
             partition_responses,
+        }
+    }
+
+    /// Remembers a refused batch, so that those behind it are refused, too.
+    fn note_refusal(&self, appended: &Result<Appended, Refusal>, batch: impl Fn() -> Option<Numbered>) {
+        if let Err(refusal) = appended
+            && let Some(batch) = batch()
+        {
+            let now = self.partitions.clock.now();
+            self.cx.peer.refused_batches.note(&batch, refusal.code, now);
         }
     }
 
@@ -402,6 +417,7 @@ impl Appender<'_> {
         id: Uuid,
         data: &PartitionProduceData,
         place: PositionInRequest,
+        numbered: impl Fn() -> Option<Numbered>,
     ) -> Result<Appended, Refusal> {
         if self.image.partition(id, data.index).is_none() {
             return Err(ErrorCode::UnknownTopicOrPartition.into());
@@ -423,6 +439,13 @@ impl Appender<'_> {
         let partition = self.partitions.replicas.find(self.image, id, data.index)?;
         let proof = self.proofs.at(place, self.cx.prefix.version)?;
         let now = self.partitions.clock.now();
+        let refused = &self.cx.peer.refused_batches;
+        if refused.has_any()
+            && let Some(batch) = numbered()
+            && let Some(error) = refused.error_for(&batch, |id| partition.log().producer(id), now)
+        {
+            return Err(error.into());
+        }
         let attempt = if now - *self.began.get_or_insert(now) > LONGEST_TURN_MS {
             Ok(Attempt::TakesLong)
         } else {
@@ -435,6 +458,7 @@ impl Appender<'_> {
                 self.to_append.push(ToAppend {
                     partition,
                     records: records.clone(),
+                    numbered: numbered(),
                     proof,
                     place,
                 });

@@ -11,6 +11,7 @@ pub(crate) mod logins;
 pub(crate) mod memory;
 pub(crate) mod outcome;
 pub(crate) mod peer;
+pub(crate) mod refused_batches;
 pub(crate) mod request_times;
 pub(crate) mod telemetry;
 pub(crate) mod throttle;

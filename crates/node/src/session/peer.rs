@@ -1,5 +1,6 @@
 //! The client at the other end of a connection, and what this broker remembers of it.
 
+use crate::session::refused_batches::RefusedBatches;
 use crate::session::telemetry::Reporter;
 use ottla_base::clock::milliseconds;
 use ottla_base::protocol::principal::Principal;
@@ -31,6 +32,8 @@ pub struct Peer {
     follower_fetch: Arc<AtomicBool>,
     /// State of this client's telemetry.
     pub reporter: Arc<Reporter>,
+    /// The batches that this client will send again.
+    pub refused_batches: Arc<RefusedBatches>,
     /// A value that is dropped when the connection ends.
     kept: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
     /// The endpoint that this client is told for this broker, if it differs from the registered one.
@@ -52,6 +55,7 @@ impl Peer {
             exempt: Arc::default(),
             follower_fetch: Arc::default(),
             reporter: Arc::default(),
+            refused_batches: Arc::default(),
             kept: Arc::default(),
             told: None,
         }
