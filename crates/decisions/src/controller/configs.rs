@@ -329,10 +329,18 @@ impl Controller {
         }
         records.extend(clear);
         if names.contains("") {
-            records.extend(self.image().topics().flat_map(|topic| keep_candidates(topic)));
+            // A new default does not concern the topics that have their own value.
+            let keeps_own = |topic: &Topic| {
+                !names.contains(&topic.name) && self.image().topic_value(&topic.name, MIN_ISR).is_some()
+            };
+            records.extend(
+                self.image()
+                    .topics()
+                    .flat_map(|topic| keep_candidates(topic, keeps_own(topic))),
+            );
         } else {
             let topics = names.iter().filter_map(|name| self.image().topic(name));
-            records.extend(topics.flat_map(|topic| keep_candidates(topic)));
+            records.extend(topics.flat_map(|topic| keep_candidates(topic, false)));
         }
     }
 
@@ -353,9 +361,13 @@ impl Controller {
     }
 }
 
-/// Records that name the candidates again for each partition of this topic that waits for one of them.
-fn keep_candidates(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
-    let waiting = topic.partitions().iter().filter(|partition| partition.isr.is_empty());
+/// Records that name the candidates again for each partition of this topic that waits for one of them. With `keeps_min_isr`,
+/// also for those that have a leader.
+fn keep_candidates(topic: &Topic, keeps_min_isr: bool) -> impl Iterator<Item = MetadataRecord> {
+    let waiting = topic
+        .partitions()
+        .iter()
+        .filter(move |partition| partition.isr.is_empty() || (keeps_min_isr && !partition.eligible_leaders.is_empty()));
     waiting.map(|partition| {
         MetadataRecord::from(PartitionChangeRecord {
             topic_id: topic.id,
@@ -455,17 +467,18 @@ mod tests {
     #[test]
     fn eligible_replicas_are_cleared_only_if_min_insync_replicas_changes() {
         let (set, delete) = (0, 1);
-        for (kind, name, operation, value, stays) in [
-            (2, "a", set, Some("2"), true),
-            (2, "a", delete, None, true),
-            (2, "a", set, Some("1"), false),
-            (4, "", set, Some("2"), true),
-            (4, "", set, Some("1"), false),
+        for (has_own, kind, name, operation, value, stays) in [
+            (false, 2, "a", set, Some("2"), true),
+            (true, 2, "a", delete, None, true),
+            (false, 2, "a", set, Some("1"), false),
+            (false, 4, "", set, Some("2"), true),
+            (false, 4, "", set, Some("1"), false),
+            (true, 4, "", set, Some("1"), true),
         ] {
             let mut world = World::with_brokers(2);
             assert_eq!(alter(&mut world, 4, "", &[(MIN_ISR, set, Some("2"))]).0, 0);
             let topic = world.topic("a", 1, 2);
-            if operation == delete {
+            if has_own {
                 assert_eq!(alter(&mut world, 2, "a", &[(MIN_ISR, set, Some("2"))]).0, 0);
             }
             world.fence(1);
