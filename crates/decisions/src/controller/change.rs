@@ -80,7 +80,7 @@ impl Controller {
     }
 
     /// `min.insync.replicas`, but at most the number of replicas.
-    fn min_isr(&self, topic: &Topic) -> usize {
+    pub(super) fn min_isr(&self, topic: &Topic) -> usize {
         let own = self.image().topic_value(&topic.name, "min.insync.replicas");
         let own = own.and_then(|value| value.parse::<i32>().ok());
         let configured = own.unwrap_or(self.configuration.topic_defaults.min_insync_replicas);

@@ -107,7 +107,7 @@ impl Controller {
     }
 
     /// Drops the replicas that were being added. If only those are in sync, this needs an unclean election, which the
-    /// topic must allow.
+    /// topic must allow. Unlike in Kafka, it must also allow it if too few copies of the committed records would be left.
     fn cancel_reassignment(&self, topic: &Topic, partition: &Partition) -> Result<Option<MetadataRecord>, Refusal> {
         if !partition.is_reassigning() {
             return Err(Refusal::bare(ErrorCode::NoReassignmentInProgress));
@@ -132,6 +132,15 @@ impl Controller {
                     topic.name, partition.index
                 )));
             }
+        }
+        let complete = || partition.isr.iter().chain(&partition.eligible_leaders);
+        let left = complete().filter(|id| replicas.contains(id)).count();
+        if !unclean_allowed && left < complete().count().min(replicas.len()).min(self.min_isr(topic)) {
+            return Err(refuse(format!(
+                "Unable to revert partition assignment for {}:{} because fewer than min.insync.replicas copies of its records would be left. \
+                 Wait for the original replicas, or allow unclean leader elections.",
+                topic.name, partition.index
+            )));
         }
         let mut change = self.change(topic, partition);
         if unclean_allowed {
@@ -228,6 +237,7 @@ mod tests {
     use ottla_schema::alter_partition_reassignments_request::ReassignableTopic;
     use ottla_schema::alter_partition_request as isr;
     use ottla_schema::config_record::ConfigRecord;
+    use ottla_schema::partition_change_record::PartitionChangeRecord;
 
     fn ask(world: &mut World, index: i32, replicas: Option<&[i32]>, factor_may_change: bool) -> (i16, Option<String>) {
         let partition = ReassignablePartition {
@@ -352,6 +362,40 @@ mod tests {
             (&back.replicas[..], back.leader, back.leader_epoch),
             (&[0, 1][..], 0, 1)
         );
+    }
+
+    #[test]
+    fn a_reassignment_is_not_cancelled_if_that_deletes_a_needed_copy() {
+        for (isr, eligible, min_isr, code) in [
+            (&[0, 3][..], &[][..], "2", 39),
+            (&[0], &[3], "2", 39),
+            (&[0, 3], &[], "1", 0),
+            (&[0, 1, 3], &[], "2", 0),
+            (&[0], &[], "2", 0),
+        ] {
+            let mut world = World::with_brokers(5);
+            let topic_id = world.assigned_topic("a", &[&[0, 1, 2]]);
+            ask(&mut world, 0, Some(&[0, 3, 4]), true);
+            let minimum = ConfigRecord {
+                resource_type: 2,
+                resource_name: "a".into(),
+                name: "min.insync.replicas".into(),
+                value: Some(min_isr.into()),
+            };
+            let change = PartitionChangeRecord {
+                topic_id,
+                partition_id: 0,
+                isr: Some(isr.into()),
+                eligible_leader_replicas: Some(eligible.into()),
+                ..Default::default()
+            };
+            world.write(vec![minimum.into(), change.into()]);
+            assert_eq!(
+                ask(&mut world, 0, None, true).0,
+                code,
+                "{isr:?}, {eligible:?}, {min_isr}"
+            );
+        }
     }
 
     #[test]
