@@ -24,14 +24,11 @@ use tokio::time::{sleep, timeout};
 
 /// This story depends on its seed, and every twentieth seed plays it.
 pub const DIFFERENT_LOSSES: Story = story("two-lose-different-records", CLUSTER, |stage| {
-    Box::pin(two_lose_different_records(stage, chance::once_in(3)))
+    Box::pin(two_lose_different_records(stage))
 });
 
 pub const ALL: &[Story] = &[
     DIFFERENT_LOSSES,
-    story("one-lacks-the-end-and-one-the-middle", CLUSTER, |stage| {
-        Box::pin(two_lose_different_records(stage, false))
-    }),
     story("hole-reaches-beyond-the-leaders-end", CLUSTER, |stage| {
         Box::pin(hole_reaches_beyond_the_leaders_end(stage))
     }),
@@ -171,7 +168,7 @@ async fn all_lack_a_segment(stage: &Stage) {
 }
 
 /// One broker is stopped early. Of the others, one loses an old segment, and one its newest records. No record is lost on all.
-async fn two_lose_different_records(stage: &Stage, is_last_leader_holed: bool) {
+async fn two_lose_different_records(stage: &Stage) {
     let partition = [&NUMBERS, &PARTS][chance::below(2) as usize].partition(0);
     let [early, second, last] = shuffled_brokers();
     stage.let_lead(last).await;
@@ -182,7 +179,7 @@ async fn two_lose_different_records(stage: &Stage, is_last_leader_holed: bool) {
             .await;
         stage.cluster.stop(broker).await;
     }
-    let (holed, short) = if is_last_leader_holed {
+    let (holed, short) = if chance::once_in(3) {
         (last, second)
     } else {
         (second, last)

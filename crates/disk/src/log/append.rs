@@ -183,6 +183,11 @@ impl Log {
         })
     }
 
+    /// Whether as many records are unflushed as `flush.messages` allows.
+    pub fn has_reached_flush_messages(&self) -> bool {
+        self.is_flush_due(self.end_offset() - 1, &self.settings())
+    }
+
     fn is_flush_due(&self, last_offset: Offset, settings: &LogSettings) -> bool {
         last_offset + 1 - self.recovery_point() >= settings.flush_messages
     }

@@ -511,11 +511,10 @@ fn is_unflushed_copy(held: &Held) -> bool {
 
 /// Applies `flush.messages`. The next fetch tells the leader that this replica has the records, so it must wait for that.
 fn flush_if_due(log: &Log, now: Timestamp) -> Result<(), Rejection> {
-    let end = log.end_offset();
-    if end - log.recovery_point() < log.settings().flush_messages {
+    if !log.has_reached_flush_messages() {
         return Ok(());
     }
-    may_take_long(|| log.flush(end, now))
+    may_take_long(|| log.flush(log.end_offset(), now))
 }
 
 /// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the

@@ -451,7 +451,7 @@ impl Partition {
     /// then show records that are not on the disk.
     pub(crate) fn settle_flush(&self) -> Result<(), Rejection> {
         let log = self.log();
-        if log.end_offset() - log.recovery_point() >= log.settings().flush_messages {
+        if log.has_reached_flush_messages() {
             may_take_long(|| self.flush(self.brokers.date()))?;
         }
         log.usable()

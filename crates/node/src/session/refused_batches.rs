@@ -26,6 +26,7 @@ const PASSING: [ErrorCode; 5] = [
 const IN_FLIGHT_MS: i64 = 30_000;
 /// Maximum number of refusals that a connection remembers.
 const MOST: usize = 1_024;
+const LONGEST_NAME: usize = 249;
 
 /// A batch with sequence numbers.
 #[derive(Clone, Copy)]
@@ -45,7 +46,9 @@ impl Numbered {
         };
         let header = BatchHeader::parse(records).filter(BatchHeader::has_producer_id)?;
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
-        let identity = (&topic.name, topic.topic_id, data.index, producer_id, epoch);
+        // A longer name belongs to no topic, and would be hashed again for each partition of the request.
+        let name = Some(&topic.name).filter(|name| name.len() <= LONGEST_NAME);
+        let identity = (name, topic.topic_id, data.index, producer_id, epoch);
         Some(Numbered {
             key: BuildHasherDefault::<DefaultHasher>::default().hash_one(identity),
             producer_id,
