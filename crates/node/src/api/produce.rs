@@ -440,9 +440,15 @@ impl Appender<'_> {
         let proof = self.proofs.at(place, self.cx.prefix.version)?;
         let now = self.partitions.clock.now();
         let refused = &self.cx.peer.refused_batches;
+        let producer = |id| {
+            partition
+                .log()
+                .producer(id)
+                .map(|known| (known.epoch, known.last_sequence))
+        };
         if refused.has_any()
             && let Some(batch) = numbered()
-            && let Some(error) = refused.error_for(&batch, |id| partition.log().producer(id), now)
+            && let Some(error) = refused.error_for(&batch, producer, now)
         {
             return Err(error.into());
         }

@@ -7,7 +7,6 @@
 use ottla_base::locks::Mutex;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
-use ottla_disk::log::ActiveProducer;
 use ottla_schema::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_schema::writer::Records;
 use std::collections::BTreeMap;
@@ -58,8 +57,8 @@ impl Numbered {
     }
 
     /// Whether the partition has what comes before this batch, or refuses it anyway because of its epoch.
-    fn is_decided_by(&self, known: &ActiveProducer) -> bool {
-        (known.epoch, known.last_sequence) >= (self.epoch, self.sequence.saturating_sub(1))
+    fn is_decided_by(&self, last: (ProducerEpoch, i32)) -> bool {
+        last >= (self.epoch, self.sequence.saturating_sub(1))
     }
 }
 
@@ -110,11 +109,11 @@ impl RefusedBatches {
     }
 
     /// The error for a batch that was sent behind a refused one. `None` if the partition has that one by now. `producer` looks up
-    /// what the partition knows.
+    /// the producer's epoch and last sequence number in the partition.
     pub fn error_for(
         &self,
         batch: &Numbered,
-        producer: impl FnOnce(ProducerId) -> Option<ActiveProducer>,
+        producer: impl FnOnce(ProducerId) -> Option<(ProducerEpoch, i32)>,
         now: Timestamp,
     ) -> Option<ErrorCode> {
         let mut by_key = self.by_key.lock();
@@ -127,7 +126,7 @@ impl RefusedBatches {
             .copied()
             .filter(|refused| refused.is_before(batch, now))?;
         drop(by_key);
-        let is_decided = producer(batch.producer_id).is_some_and(|known| batch.is_decided_by(&known));
+        let is_decided = producer(batch.producer_id).is_some_and(|last| batch.is_decided_by(last));
         (!is_decided).then_some(refused.error)
     }
 }
