@@ -196,7 +196,7 @@ impl Log {
         let flushing = self.flushing.lock();
         self.flush_files(end, now)?;
         drop(flushing);
-        // A follower has not flushed its log start offset, and after a clean stop the folder overrules the checkpoint.
+        // A follower has not flushed its log start offset, and the folder overrules the checkpoint.
         if segments
             .first()
             .is_some_and(|first| first.base_offset < self.log_start())

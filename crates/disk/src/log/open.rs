@@ -252,14 +252,25 @@ impl Opening<'_> {
             let counts_alone = (self.how.lost_power() || begins_there) && self.how.is_own;
             let confirmed = first_epoch.or(counts_alone.then_some(stored)).unwrap_or(0);
             self.how.log_start = stored.min(confirmed).max(claimed);
-        } else if self.how.extent_at_stop.is_some() && first_epoch.is_some_and(|start| start < claimed) {
-            // After a power failure, both files in the folder may be outdated instead.
+        } else if self.doubts_checkpoint(first_epoch) {
+            // The checkpoint may be an old copy with the entry of an earlier topic. If a follower's files are outdated instead, it
+            // learns the offset from its leader again.
             self.warn(format!(
-                "the log start offset {claimed} of the checkpoint is wrong and is ignored"
+                "the log start offset {claimed} of the checkpoint does not fit the leader epochs and is ignored"
             ));
             self.how.log_start = stored;
         }
         Ok(())
+    }
+
+    /// Whether the start of the first leader epoch speaks against the log start offset in the checkpoint. A deletion makes both equal.
+    fn doubts_checkpoint(&self, first_epoch: Option<Offset>) -> bool {
+        let (how, claimed) = (&self.how, self.how.log_start);
+        if how.is_own && how.replicated {
+            first_epoch != Some(claimed)
+        } else {
+            (how.is_own || how.extent_at_stop.is_some()) && first_epoch.is_some_and(|start| start < claimed)
+        }
     }
 
     /// Checks that the folder belongs to the expected topic id. The metadata log is authoritative; `partition.metadata`

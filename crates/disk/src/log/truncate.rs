@@ -59,17 +59,14 @@ impl Log {
         }
         {
             let writer = self.writer();
-            let is_new = before > self.log_start();
-            if is_new {
+            if before > self.log_start() {
                 self.cut_start(&writer, before)?;
             }
             // Even if the log begins later, because it may have lost its first segments.
             self.forget_doubt_below(before)?;
-            if !is_new {
-                return Ok(self.log_start());
-            }
         }
-        // Flushed without the writer lock, so that reads and writes can go on.
+        // Flushed without the writer lock, so that reads and writes can go on. An unchanged start may be unflushed, too, if this
+        // replica has got it as a follower.
         start::flush(&self.folder)?;
         Ok(self.log_start())
     }
@@ -123,11 +120,12 @@ impl Log {
         self.guarded(self.in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point())))
     }
 
-    /// Stores the log start offset in the checkpoint, unless the name of the first segment tells it.
+    /// Flushes the log start offset and stores it in the checkpoint, unless the name of the first segment tells it.
     pub(crate) fn keep_log_start(&self) -> Result<(), Rejection> {
         let Some(start) = self.start_within_segment() else {
             return Ok(());
         };
+        self.guarded(start::flush(&self.folder))?;
         self.guarded(self.in_checkpoint(|dir, log| dir.raise_log_start(log, start)))
     }
 

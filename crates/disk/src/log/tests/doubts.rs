@@ -206,6 +206,7 @@ fn an_unreplicated_log_ends_before_a_sector_or_a_write_that_was_never_flushed() 
 fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_lost() {
     let mut stopped = stopped(true, false);
     lose_page(&stopped.logs()[0], 1);
+    stopped.world.log.advance_log_start(COUNT - 5).unwrap();
     let known = Known {
         log_start: COUNT - 5,
         ..Known::flushed_to(0, COUNT)
@@ -219,6 +220,7 @@ fn losses_in_segments_of_deleted_records_do_not_make_a_log_doubtful() {
     let mut stopped = stopped(false, false);
     let logs = stopped.logs();
     halve(&logs[0]);
+    stopped.world.log.advance_log_start(20).unwrap();
     let known = Known {
         log_start: 20,
         replicated: true,
@@ -234,6 +236,7 @@ fn a_lost_page_in_which_the_log_starts_leaves_no_hole() {
     let mut stopped = stopped(false, false);
     lose_page(&stopped.logs()[0], 1);
     let log_start = (PAGE as usize * 3 / 2 / stopped.whole[0].len()) as Offset;
+    stopped.world.log.advance_log_start(log_start).unwrap();
     let known = Known {
         log_start,
         ..Known::flushed_to(0, COUNT)

@@ -1037,6 +1037,18 @@ fn a_wrong_log_start_offset_in_the_checkpoint_deletes_no_records() {
 }
 
 #[test]
+fn a_wrong_log_start_offset_in_the_checkpoint_deletes_no_records_after_a_power_failure() {
+    let broker = Broker::start();
+    broker.dirs.begin(Uuid([8; 16]));
+    broker.create(0);
+    broker.fill(0, 20);
+    std::fs::write(broker.path("one/.ottla_running"), "another mount\n").unwrap();
+    std::fs::write(broker.path("one/log-start-offset-checkpoint"), "0\n1\nt 0 19\n").unwrap();
+    let (broker, _) = broker.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().log_start(), 0);
+}
+
+#[test]
 fn folders_and_segments_may_be_symbolic_links() {
     let broker = Broker::start();
     broker.create(0);
