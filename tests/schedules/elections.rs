@@ -182,6 +182,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
         records: bytes_of(answer.records.as_ref()),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
+        follows_hole: false,
     };
     let _ = own.append_fetched(epoch, &fetched, NOW);
 }

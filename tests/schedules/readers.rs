@@ -114,6 +114,7 @@ fn append(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {
         records: transaction(number, epoch),
         high_watermark,
         log_start: 0,
+        follows_hole: false,
     };
     partition
         .append_fetched(epoch, &fetched, NOW)

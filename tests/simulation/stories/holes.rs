@@ -51,7 +51,10 @@ pub const ALL: &[Story] = &[
         Box::pin(hole_and_absent_broker(stage))
     }),
     story("all-lack-a-segment", CLUSTER, |stage| {
-        Box::pin(all_lack_a_segment(stage))
+        Box::pin(all_lack_a_segment(stage, NUMBERS.partition(0)))
+    }),
+    story("all-lack-a-compacted-segment", CLUSTER, |stage| {
+        Box::pin(all_lack_a_segment(stage, PARTS.partition(0)))
     }),
     story("leader-lacks-its-beginning", CLUSTER, |stage| {
         Box::pin(leader_lacks_its_beginning(stage))
@@ -157,8 +160,7 @@ async fn all_damaged_elsewhere(stage: &Stage, partition: Partition) {
 }
 
 /// The last leader has lost a segment, and the only other replica with records has lost an earlier one.
-async fn all_lack_a_segment(stage: &Stage) {
-    let partition = NUMBERS.partition(0);
+async fn all_lack_a_segment(stage: &Stage, partition: Partition) {
     stop_under_load(stage, partition).await;
     damage(stage, (2, partition), 2, remove);
     damage(stage, (3, partition), 5, remove);
@@ -188,13 +190,7 @@ async fn two_lose_different_records(stage: &Stage) {
     stage.history.fault(format_args!(
         "{partition}: {holed} loses segment {number}, and {short} its last {newest}; {last} has stopped last"
     ));
-    // A known limit: in a compacted log, a missing segment looks like a gap, and only a replica without losses can fill it.
-    let may_remove = partition.topic != &PARTS || number < before as usize;
-    let how = if may_remove && chance::once_in(2) {
-        remove
-    } else {
-        halve
-    };
+    let how = if chance::once_in(2) { remove } else { halve };
     damage(stage, (holed, partition), number, how);
     let folder = stage.cluster.folder(short).join(partition.to_string());
     let mut files = segments(&folder).expect("the folder of a node that does not run");

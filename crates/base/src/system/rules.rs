@@ -79,6 +79,8 @@ pub enum Rule {
     ProveOutcomes,
     /// In a comparison of logs, a follower with a hole names the end of its log if that continues the log of the leader.
     NameEndBehindHole,
+    /// A leader tells its followers if a gap may come from a missing segment and not from compaction.
+    FlagHoles,
     /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.
     FlushBeforeConfirming,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.

@@ -24,6 +24,14 @@ impl Log {
         self.has_lost_records.load(Ordering::Acquire)
     }
 
+    /// Whether a segment may be missing between `offset` and the next batch, which begins at `next`. In a compacted log, nothing else tells
+    /// such a hole from a normal gap.
+    pub fn may_lack_segment(&self, offset: Offset, next: Offset) -> bool {
+        self.has_lost_records()
+            && self.first_lost().is_some_and(|lost| lost < next)
+            && offset < self.segment_start(next)
+    }
+
     /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed records.
     /// Known only for compacted logs.
     pub fn power_failed_at(&self) -> Option<Timestamp> {
@@ -215,10 +223,14 @@ impl Log {
         self.lost_end().unwrap_or_else(|| self.end_offset())
     }
 
+    /// The first record that may be missing or damaged. A compacted log is doubtful from an earlier offset on.
+    pub fn first_lost(&self) -> Option<Offset> {
+        Some(self.doubtful_from()?.max(self.first_lost.load(Ordering::Acquire)))
+    }
+
     /// The first missing or damaged record, if no records are left after it.
     pub fn lost_end(&self) -> Option<Offset> {
-        let from = self.doubtful_from()?.max(self.first_lost.load(Ordering::Acquire));
-        self.is_empty_from(from).then_some(from)
+        self.first_lost().filter(|from| self.is_empty_from(*from))
     }
 
     fn is_empty_from(&self, from: Offset) -> bool {

@@ -79,8 +79,10 @@ struct Bookmark {
 /// The records that a leader cannot deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undelivered {
-    /// Everything below this offset.
+    /// Everything below this offset, unless compaction has removed it.
     Below(Offset),
+    /// Everything below this offset, because the leader may lack a segment.
+    Segment(Offset),
     /// The batch with this base offset, whose checksum is wrong.
     Batch(Offset),
     /// Batches whose headers cannot be read.
@@ -215,7 +217,7 @@ impl Log {
         // In a compacted log, a spare may have deleted records, and aborted ones whose marker the leader has removed. So as little
         // as possible is taken.
         let wanted = match undelivered {
-            Undelivered::Below(next) => Wanted::Below(next),
+            Undelivered::Below(next) | Undelivered::Segment(next) => Wanted::Below(next),
             _ if !self.was_compacted() => Wanted::UntilDamage,
             Undelivered::Batch(base) => Wanted::Batch(base),
             Undelivered::Unknown => Wanted::Next,
@@ -223,7 +225,10 @@ impl Log {
         let mut files = self.sorted_spares();
         files.retain(|offsets| offsets.end > wanted.start(end));
         // Compaction may have removed the last batches of a spare, so the next one is tried, too.
-        let mut reach = wanted.start(end);
+        let mut reach = match wanted {
+            Wanted::Below(next) => next - 1,
+            _ => wanted.start(end),
+        };
         for file in files.iter().take_while(|_| self.end_offset() == end) {
             let bookmark = bookmark.as_ref().filter(|at| at.file == *file);
             let position = bookmark.map_or(0, |at| at.position);
@@ -231,7 +236,7 @@ impl Log {
                 self.append_from(file, position, wanted, leader_epoch, now);
                 let [path, _] = self.spare_paths(file);
                 if bookmark.is_some() && path.metadata().is_ok_and(|file| file.len() == position) {
-                    reach = file.end;
+                    reach = reach.max(file.end);
                 }
             }
         }
@@ -367,6 +372,11 @@ impl Log {
     /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
     fn append_from(&self, offsets: &Range<Offset>, position: u64, wanted: Wanted, epoch: LeaderEpoch, now: Timestamp) {
         let [path, aborted] = self.spare_paths(offsets);
+        // The leader may have removed the markers of these transactions.
+        let needs_markers = match wanted {
+            Wanted::Below(until) => until < Offset::MAX && self.was_compacted(),
+            other => other == Wanted::Next,
+        };
         let append = || -> io::Result<()> {
             crash_point::before_opening()?;
             let file = File::open(&path)?;
@@ -387,11 +397,12 @@ impl Log {
                 if !wanted.includes(&next, end) {
                     return self.restore_aborts(&aborted, next.header.base_offset, now);
                 }
-                if wanted == Wanted::Next && self.begins_transaction(&next.header) {
-                    let Some(marker) = self.find_marker(&next.header, (offsets, scan.position()), epoch)? else {
-                        return Ok(());
-                    };
-                    self.writer().spares.markers.insert(marker.header.base_offset, marker);
+                if needs_markers && self.begins_transaction(&next.header) {
+                    match self.find_marker(&next.header, (offsets, scan.position()), epoch)? {
+                        Some(marker) => drop(self.writer().spares.markers.insert(marker.header.base_offset, marker)),
+                        None if wanted == Wanted::Next => return Ok(()),
+                        None => {}
+                    }
                 }
                 if next.follows_damage {
                     self.restore_aborts(&aborted, next.header.base_offset, now)?;

@@ -107,7 +107,7 @@ impl Comparison {
             // The files of such a log may come from a copy, and have other records than those that the checkpoint means.
             high_watermark: if is_suspect { start } else { log.high_watermark() },
             is_empty: last_epoch.is_none(),
-            hole: (certain < end).then_some(certain),
+            hole: log.first_lost().filter(|_| certain < end),
             missing_until: missing_until.filter(|_| !accepts_loss),
             began,
             has_warned: false,

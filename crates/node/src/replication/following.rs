@@ -97,9 +97,24 @@ pub struct Fetched {
     pub records: Bytes,
     pub high_watermark: Offset,
     pub log_start: Offset,
+    /// Whether the leader may lack a segment before these records.
+    pub follows_hole: bool,
 }
 
 impl Fetched {
+    /// A leader sends this in place of the last stable offset to set `follows_hole`. Kafka's followers ignore that field.
+    pub(crate) const FOLLOWS_HOLE: Offset = -2;
+
+    /// The records that the leader may have lost between `end` and the first batch.
+    fn hole_after(&self, end: Offset) -> Option<Undelivered> {
+        let next = self.gap_after(end).filter(|_| self.may_have_holes())?;
+        Some(if self.follows_hole {
+            Undelivered::Segment(next)
+        } else {
+            Undelivered::Below(next)
+        })
+    }
+
     /// See `start_for_followers`.
     fn may_have_holes(&self) -> bool {
         self.log_start < 0
@@ -148,9 +163,8 @@ impl Partition {
                 return Ok(());
             }
             self.check_epochs(held, &fetched.records)?;
-            if fetched.may_have_holes()
-                && let Some(next) = fetched.gap_after(log.end_offset())
-                && append_spare(log, Undelivered::Below(next), epoch, now)?
+            if let Some(hole) = fetched.hole_after(log.end_offset())
+                && append_spare(log, hole, epoch, now)?
             {
                 return Ok(());
             }

@@ -11,7 +11,7 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::comparing::Comparison;
 use crate::replication::damage::LastFetched;
-use crate::replication::following::{FollowerMemory, start_for_followers};
+use crate::replication::following::{Fetched, FollowerMemory, start_for_followers};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::session::FetchPartition;
@@ -537,6 +537,12 @@ impl Partition {
         };
         if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
             return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
+        }
+        if reading.follower.is_some()
+            && log.may_lack_segment(wanted.offset, slice.first_offset)
+            && holds(Rule::FlagHoles)
+        {
+            answer.last_stable_offset = Fetched::FOLLOWS_HOLE;
         }
         if reading.upto == Upto::LastStableOffset {
             // A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop

@@ -232,6 +232,25 @@ fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_re
 }
 
 #[test]
+fn a_segment_that_the_leader_lacks_is_taken_from_a_spare_even_after_a_gap() {
+    let world = compacted();
+    // Compaction does not join segments with such values.
+    let large = "x".repeat(600);
+    world.put("kept", Some(&large));
+    world.put("replaced", Some("old"));
+    world.log.roll(NOW).unwrap();
+    world.put("replaced", Some("new"));
+    world.put("missing on the leader", Some(&large));
+    world.roll_and_clean();
+    world.put("later", Some("value"));
+    let whole = world.all_batches();
+    world.log.truncate_fully_to_copy(0, NOW).unwrap();
+    world.log.append_as_follower(&whole[0], 0, NOW).unwrap();
+    while world.log.append_spare(Undelivered::Segment(4), 0, NOW) {}
+    assert_eq!(world.all_batches(), whole[..whole.len() - 1]);
+}
+
+#[test]
 fn a_compacted_log_takes_a_transaction_from_its_spares_together_with_the_marker() {
     let world = compacted();
     for producer in [7, 8] {
