@@ -28,9 +28,7 @@ pub(super) async fn keep(shared: Arc<Shared>, mut client: Client) {
     loop {
         let (identify, wanted) = {
             let mut state = shared.state.lock();
-            if state.may_renew() {
-                state.renew();
-            }
+            state.renew();
             let unknown = state.topics.values().any(|topic| topic.is_unknown());
             let leaderless = state.lacks_leader();
             let old = learned.is_some_and(|at| at.elapsed() > shared.settings.metadata_max_age);
@@ -180,19 +178,19 @@ fn give_up_expired(shared: &Shared) -> bool {
 fn give_up(shared: &Shared, before: Instant, why: impl Fn(&Queue, &Batch) -> Failure) -> bool {
     let mut expired = Vec::new();
     let mut state = shared.state.lock();
-    for queue in &mut state.queues {
+    for (index, queue) in state.queues.iter_mut().enumerate() {
         for batch in queue.expired(before) {
             let failure = why(queue, &batch);
-            expired.push((queue.topic.clone(), queue.partition, batch, failure));
+            expired.push((index, queue.topic.clone(), queue.partition, batch, failure));
         }
     }
-    for (_, _, batch, failure) in &expired {
-        state.lose(batch, failure, shared.settings.transactional_id.is_some());
+    for (index, _, _, batch, failure) in &expired {
+        state.lose(*index, batch, failure, shared.settings.transactional_id.is_some());
     }
     // The application's callback must not run under the lock.
     drop(state);
     let is_any = !expired.is_empty();
-    for (topic, partition, batch, failure) in expired {
+    for (_, topic, partition, batch, failure) in expired {
         (shared.on_delivery)(&Delivery {
             topic: &topic,
             partition,

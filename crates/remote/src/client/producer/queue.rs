@@ -155,10 +155,8 @@ pub struct RequestLimits {
     pub linger: Duration,
     /// Bytes that are left in the request.
     pub room: usize,
-    /// Whether batches get sequence numbers.
-    pub idempotent: bool,
-    /// Set while the producer waits for a new id. No further sequence numbers may be used until then.
-    pub only_numbered: bool,
+    /// The producer's id and latest epoch, if batches get sequence numbers.
+    pub identity: Option<Identity>,
 }
 
 /// The queue of one partition.
@@ -182,6 +180,10 @@ pub struct Queue {
     /// Whether several numbered batches may be in flight. At first the partition accepts any sequence number, so the second batch
     /// could overtake a first one that is refused.
     pub may_pipeline: bool,
+    /// The id and epoch to which the sequence numbers belong. Each partition checks them on its own, so queues may differ in this.
+    pub identity: Option<Identity>,
+    /// A sequence number is missing for good, so no further ones are used before the queue has a new epoch.
+    pub has_gap: bool,
     next_order: u64,
     /// Sequence number of the first record in the next batch that is numbered.
     next_sequence: i64,
@@ -200,6 +202,8 @@ impl Queue {
             in_flight: 0,
             paused: None,
             may_pipeline: false,
+            identity: None,
+            has_gap: false,
             next_order: 0,
             next_sequence: 0,
         }
@@ -259,8 +263,7 @@ impl Queue {
         }
     }
 
-    /// Returns the next batch to send, if it fits into the limits. With `only_numbered`, batches without a sequence
-    /// number stay in the queue.
+    /// Returns the next batch to send, if it fits into the limits.
     pub fn take(&mut self, now: Instant, limits: RequestLimits) -> Option<Batch> {
         if self.due(limits.linger)? > now {
             return None;
@@ -271,13 +274,14 @@ impl Queue {
             self.close(open);
         }
         let first = self.waiting.front()?;
-        if first.size > limits.room || limits.only_numbered && !first.is_numbered() {
+        if first.size > limits.room || self.has_gap && !first.is_numbered() {
             return None;
         }
         let mut batch = self.waiting.pop_front()?;
         self.paused = None;
         self.in_flight += 1;
-        if limits.idempotent && batch.sequence.is_none() {
+        self.identity = self.identity.or(limits.identity);
+        if self.identity.is_some() && batch.sequence.is_none() {
             batch.sequence = Some(self.next_sequence as i32);
             self.next_sequence = (self.next_sequence + batch.marks.len() as i64) % SEQUENCES;
         }
@@ -303,13 +307,18 @@ impl Queue {
     }
 
     /// Number of batches that brokers may know by their sequence numbers.
-    pub fn numbered(&self) -> usize {
+    fn numbered(&self) -> usize {
         self.in_flight + self.waiting.iter().filter(|batch| batch.is_numbered()).count()
     }
 
-    /// Starts again at sequence number 0, for a new epoch.
-    pub fn renumber(&mut self) {
-        (self.next_sequence, self.may_pipeline) = (0, false);
+    /// After a gap, starts again at sequence number 0 once no numbered batch is left. Returns whether it did; the queue then needs a new epoch.
+    pub fn renumber(&mut self) -> bool {
+        let is_due = self.has_gap && self.numbered() == 0;
+        if is_due {
+            (self.identity, self.has_gap) = (None, false);
+            (self.next_sequence, self.may_pipeline) = (0, false);
+        }
+        is_due
     }
 
     /// Removes batches that have waited since before this time.
@@ -329,8 +338,7 @@ mod tests {
     const ALL: RequestLimits = RequestLimits {
         linger: Duration::ZERO,
         room: usize::MAX,
-        idempotent: true,
-        only_numbered: false,
+        identity: Some((7, 1)),
     };
 
     #[test]
@@ -400,8 +408,8 @@ mod tests {
         second.forget_number();
         queue.again(second, Instant::now());
         queue.again(third, Instant::now());
-        assert_eq!(queue.numbered(), 0);
-        queue.renumber();
+        queue.has_gap = true;
+        assert!(take(&mut queue).is_none() && queue.renumber());
         assert_eq!(sent(&mut take(&mut queue).unwrap()), (11, 0));
         assert!(
             take(&mut queue).is_none(),

@@ -229,19 +229,20 @@ impl Sender {
     /// records.
     fn request(&self, batches: &mut [(usize, Batch)]) -> ProduceRequest {
         let settings = &self.shared.settings;
-        let (identity, places) = {
+        let places: Vec<_> = {
             let state = self.shared.state.lock();
             let place = |(index, _): &(usize, Batch)| {
                 let queue = state.queues.get(*index)?;
-                Some((queue.topic.clone(), queue.partition))
+                Some((queue.topic.clone(), queue.partition, queue.identity))
             };
-            let places: Vec<_> = batches.iter().map(place).collect();
-            (state.identity, places)
+            batches.iter().map(place).collect()
         };
         let is_transactional = settings.transactional_id.is_some();
         let mut topics: Vec<TopicProduceData> = Vec::new();
         for ((_, batch), place) in batches.iter_mut().zip(places) {
-            let Some((topic, partition)) = place else { continue };
+            let Some((topic, partition, identity)) = place else {
+                continue;
+            };
             let data = PartitionProduceData {
                 index: partition,
                 records: Some(Records::Bytes(batch.bytes(
@@ -326,7 +327,7 @@ impl Sender {
                 // If no earlier batch is waiting to fill the gap, only a new epoch helps.
                 if queue.is_first(&batch) {
                     batch.forget_number();
-                    state.renewing = true;
+                    queue.has_gap = true;
                 }
                 queue.again(batch, Instant::now());
                 self.shared.asked.notify_one();
@@ -359,7 +360,7 @@ impl Sender {
             code => {
                 let message = said.message.unwrap_or_else(|| code.text().to_owned());
                 let failure = Failure::new(code, message);
-                state.lose(&batch, &failure, settings.transactional_id.is_some());
+                state.lose(index, &batch, &failure, settings.transactional_id.is_some());
                 self.shared.asked.notify_one();
                 Err(failure)
             }

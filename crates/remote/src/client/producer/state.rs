@@ -30,11 +30,8 @@ pub struct SendState {
     pub addresses: BTreeMap<NodeId, Address>,
     /// Uncompressed size of all batches whose result has not been reported yet.
     buffered: usize,
-    /// `None` until InitProducerId has been answered, and always for a producer that is not idempotent.
+    /// The id and latest epoch. `None` until InitProducerId has been answered, and always for a producer that is not idempotent.
     pub identity: Option<Identity>,
-    /// A sequence number is missing for good. When no numbered batch is left, the producer raises its epoch, and numbering
-    /// starts again.
-    pub renewing: bool,
     /// Whether a flush is waiting. Batches then do not linger.
     pub hurry: bool,
     /// Whether the application waits for free memory.
@@ -166,8 +163,7 @@ impl SendState {
             linger: self.linger(settings),
             // The first batch may exceed the limit, if it is sent alone.
             room: usize::MAX,
-            idempotent: settings.idempotent,
-            only_numbered: self.renewing,
+            identity: self.identity,
         };
         let mut taken = Vec::new();
         let mut size = 0;
@@ -210,12 +206,12 @@ impl SendState {
     }
 
     /// Called when a batch cannot be delivered. The current transaction can then not be committed. Without
-    /// transactions, the sequence numbers have to start again.
-    pub fn lose(&mut self, batch: &Batch, why: &Failure, is_transactional: bool) {
+    /// transactions, the sequence numbers of its queue have to start again.
+    pub fn lose(&mut self, index: usize, batch: &Batch, why: &Failure, is_transactional: bool) {
         if is_transactional {
             self.spoiled = Some(why.clone())
-        } else {
-            self.renewing |= batch.is_numbered()
+        } else if let Some(queue) = self.queues.get_mut(index) {
+            queue.has_gap |= batch.is_numbered()
         }
     }
 
@@ -231,20 +227,17 @@ impl SendState {
         waiting.map(|queue| (queue.topic.clone(), queue.partition)).collect()
     }
 
-    /// Whether the producer can raise its epoch, because no numbered batch is left.
-    pub fn may_renew(&self) -> bool {
-        self.renewing && self.queues.iter().all(|queue| queue.numbered() == 0)
-    }
-
-    /// Raises the epoch, so that brokers refuse late requests with the old numbers (KIP-360). After the last epoch, the keeper gets a new
-    /// producer id. Call it only if `may_renew` allows it.
+    /// Gives a new epoch to the queues that begin their sequence numbers again, so that brokers refuse late requests with the old
+    /// ones (KIP-360). After the last epoch, the keeper gets a new producer id.
     pub fn renew(&mut self) {
-        self.identity = self.identity.and_then(|(id, epoch)| Some((id, epoch.checked_add(1)?)));
-        self.renewing = false;
+        let mut is_needed = false;
         for queue in &mut self.queues {
-            queue.renumber();
+            is_needed |= queue.renumber();
         }
-        self.wake_senders();
+        if is_needed {
+            self.identity = self.identity.and_then(|(id, epoch)| Some((id, epoch.checked_add(1)?)));
+            self.wake_senders();
+        }
     }
 
     /// Updates a topic from its metadata. New partitions get their queues. Returns whether a leader epoch is new.
@@ -338,6 +331,30 @@ fn by_chance() -> usize {
 mod tests {
     use super::*;
     use ottla_schema::metadata_response::MetadataResponsePartition;
+
+    #[test]
+    fn a_queue_gets_a_new_epoch_while_another_one_waits_for_its_broker() {
+        let settings = ProducerSettings::new("localhost:1", &Default::default()).unwrap();
+        let mut state = SendState {
+            identity: Some((7, 0)),
+            hurry: true,
+            ..SendState::default()
+        };
+        let send = |state: &mut SendState, index: usize| {
+            let queue = &mut state.queues[index];
+            queue.leader = Some(index as NodeId);
+            queue.room_for(1, 0, Instant::now).0.marks.push(0);
+            state.take(index as NodeId, &settings).pop().map(|(_, batch)| batch)
+        };
+        state.queues.extend([0, 1].map(|index| Queue::new("t".into(), index)));
+        let [_unanswered, refused] = [0, 1].map(|index| send(&mut state, index).unwrap());
+        state.queues[1].in_flight -= 1;
+        state.lose(1, &refused, &Failure::new(ErrorCode::MessageTooLarge, ""), false);
+        state.renew();
+        assert!(send(&mut state, 1).is_some());
+        let identities = state.queues.iter().map(|queue| queue.identity);
+        assert_eq!(Vec::from_iter(identities), [Some((7, 0)), Some((7, 1))]);
+    }
 
     #[test]
     fn outdated_metadata_with_fewer_partitions_does_not_replace_their_queues() {
