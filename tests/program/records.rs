@@ -3,9 +3,11 @@
 use crate::support::cluster::{Cluster, PATIENCE};
 use crate::support::{Start, TestFolder};
 use ottla_schema::metadata_response::MetadataResponse;
+use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
 use std::time::Instant;
+use tokio::signal::unix::SignalKind;
 
 /// With these settings, another broker takes over three seconds after a crash.
 const QUICK: [(&str, &str); 4] = [
@@ -104,6 +106,17 @@ fn the_console_producer_accepts_lines_that_end_with_a_carriage_return() {
 
 #[test]
 fn an_interrupted_console_consumer_commits_its_offsets() {
+    commits_its_offsets_after(Signal::INT, 130);
+}
+
+#[tokio::test]
+async fn a_console_consumer_commits_its_offsets_when_its_terminal_is_closed() {
+    // The tests may run under `nohup`. A child inherits that a signal is ignored, but not a handler.
+    let _handler = tokio::signal::unix::signal(SignalKind::hangup()).unwrap();
+    commits_its_offsets_after(Signal::HUP, 129);
+}
+
+fn commits_its_offsets_after(signal: Signal, exit_code: i32) {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path())
         .set("offsets.topic.replication.factor", "1")
@@ -119,11 +132,11 @@ fn an_interrupted_console_consumer_commits_its_offsets() {
         ["a", "b"]
     );
     let process = rustix::process::Pid::from_child(&consumer);
-    rustix::process::kill_process(process, rustix::process::Signal::INT).unwrap();
+    rustix::process::kill_process(process, signal).unwrap();
     let mut said = String::new();
     consumer.stderr.take().unwrap().read_to_string(&mut said).unwrap();
     assert!(said.ends_with("Processed a total of 2 messages\n"), "{said}");
-    assert_eq!(consumer.wait().unwrap().code(), Some(130));
+    assert_eq!(consumer.wait().unwrap().code(), Some(exit_code));
     // The consumer has left the group and committed its offsets.
     let next = ["--group", "g", "--from-beginning", "--timeout-ms", "1000"];
     let again = tool("console-consumer", broker.port, &next).output().unwrap();

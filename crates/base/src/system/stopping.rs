@@ -8,22 +8,36 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Resolves at SIGTERM or Ctrl-C. Signals are handled from this call on.
 pub fn asked_to_stop() -> Result<impl Future<Output = ()>, String> {
-    let signal = stop_signal()?;
+    let signal = first_signal(false)?;
     Ok(async {
         signal.await;
     })
 }
 
-/// Like `asked_to_stop`, but returns the number of the signal.
+/// Like `asked_to_stop`, for tools. It also resolves when the terminal is closed, except under `nohup`, and returns the number of the signal.
 pub fn stop_signal() -> Result<impl Future<Output = u8>, String> {
+    first_signal(!ignores_hangup())
+}
+
+fn first_signal(hears_hangup: bool) -> Result<impl Future<Output = u8>, String> {
     let listen = |kind| signal(kind).map_err(|error| format!("signals cannot be heard: {error}"));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut hangup = hears_hangup.then(|| listen(SignalKind::hangup())).transpose()?;
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => 15,
             _ = interrupt.recv() => 2,
+            Some(()) = async { hangup.as_mut()?.recv().await } => 1,
         }
     })
+}
+
+fn ignores_hangup() -> bool {
+    // SAFETY: all zeros are a valid `sigaction`, and without a new action the call only fills in the current one.
+    unsafe {
+        let mut current: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut current) == 0 && current.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 /// Treats the end of standard input like SIGTERM. Standard input ends when the parent process dies, whatever the

@@ -104,7 +104,7 @@ impl Client {
         }
     }
 
-    /// One attempt of `offsets`. Partitions whose leader is missing, unreachable or has changed are not added to
+    /// One attempt of `offsets`. Partitions whose leader is missing, unreachable, new or has changed are not added to
     /// `found`.
     async fn offsets_once(
         &mut self,
@@ -144,7 +144,11 @@ impl Client {
             };
             for topic in answer.topics {
                 for partition in topic.partitions {
-                    let passing = [ErrorCode::NotLeaderOrFollower, ErrorCode::LeaderNotAvailable];
+                    let passing = [
+                        ErrorCode::NotLeaderOrFollower,
+                        ErrorCode::LeaderNotAvailable,
+                        ErrorCode::OffsetNotAvailable,
+                    ];
                     if !passing.contains(&ErrorCode::from_code(partition.error_code)) {
                         let offset = Failure::check(partition.error_code, None).map(|()| partition.offset);
                         found.insert(
