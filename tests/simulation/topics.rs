@@ -4,6 +4,8 @@ use crate::client::Client;
 use crate::cluster::brokers;
 use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreateTopicsResponse;
+use ottla_schema::delete_topics_request::DeleteTopicsRequest;
+use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use std::cmp::Ordering;
 use std::fmt;
 use std::time::Duration;
@@ -194,4 +196,15 @@ pub async fn create(name: &str, partitions: i32, configs: Vec<CreatableTopicConf
         }
         sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// Deletes a topic through this broker, which must be running.
+pub async fn delete(broker: i32, name: &str) {
+    let request = DeleteTopicsRequest {
+        topic_names: vec![name.into()],
+        timeout_ms: 3_000,
+        ..Default::default()
+    };
+    let answer = Client::new("admin", name).ask(broker, &request, 5).await;
+    let _: DeleteTopicsResponse = answer.expect("an answer");
 }

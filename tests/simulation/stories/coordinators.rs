@@ -10,13 +10,12 @@ use crate::queues::{self, Queue};
 use crate::readers::read_all;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
+use crate::topics;
 use crate::topics::{NUMBERS, PARTS};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::{disk, net};
 use ottla_schema::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic};
 use ottla_schema::offset_commit_response::OffsetCommitResponse;
 use std::sync::atomic::Ordering;
@@ -492,13 +491,7 @@ async fn commit_beside_deleted_topic(stage: &Stage) {
 
 /// Replaces the topic with one that has a single partition on brokers 2 and 3.
 async fn create_parts_again() {
-    let mut client = Client::new("admin", PARTS.name);
-    let delete = DeleteTopicsRequest {
-        topic_names: vec![PARTS.name.into()],
-        timeout_ms: 3_000,
-        ..Default::default()
-    };
-    let _: DeleteTopicsResponse = client.ask(2, &delete, 5).await.expect("an answer");
+    topics::delete(2, PARTS.name).await;
     sleep(Duration::from_millis(200)).await;
     let assignment = CreatableReplicaAssignment {
         partition_index: 0,
@@ -515,6 +508,7 @@ async fn create_parts_again() {
         timeout_ms: 3_000,
         ..Default::default()
     };
+    let mut client = Client::new("admin", PARTS.name);
     let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
 }
 

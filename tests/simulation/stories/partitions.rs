@@ -34,6 +34,9 @@ pub const ALL: &[Story] = &[
     story("roll-short-of-files", ALONE, |stage| {
         Box::pin(roll_short_of_files(stage))
     }),
+    story("topic-appears-between-batches", ALONE, |stage| {
+        Box::pin(topic_appears_between_batches(stage))
+    }),
     story("follower-returns-between-batches", CLUSTER, |stage| {
         Box::pin(follower_returns_between_batches(stage))
     }),
@@ -839,6 +842,15 @@ async fn roll_short_of_files(stage: &Stage) {
     }
     disk::run_short_of_files(1, false);
     expect_same_refusal(stage, &mut client, next, ErrorCode::KafkaStorageError).await;
+}
+
+/// A producer's first batch arrives before the broker knows the topic, and the next one afterwards.
+async fn topic_appears_between_batches(stage: &Stage) {
+    let mut client = Client::new("pipelined", NUMBERS.name);
+    topics::delete(1, NUMBERS.name).await;
+    send_numbered(&mut client, 0).await;
+    NUMBERS.create().await;
+    expect_same_refusal(stage, &mut client, 0, ErrorCode::UnknownTopicOrPartition).await;
 }
 
 /// A producer's first batch is refused for lack of in-sync replicas, and the next one arrives when there are enough again.

@@ -1,9 +1,10 @@
 //! Kafka's internal topics.
 
+pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+pub const TRANSACTION_STATE: &str = "__transaction_state";
+pub const SHARE_GROUP_STATE: &str = "__share_group_state";
+
 /// Whether a coordinator keeps its state in this topic.
 pub fn is_internal(topic: &str) -> bool {
-    matches!(
-        topic,
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state"
-    )
+    matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
 }

@@ -81,6 +81,8 @@ pub enum Rule {
     NameEndBehindHole,
     /// A leader tells its followers if a gap may come from a missing segment and not from compaction.
     FlagHoles,
+    /// The batches that a producer has sent behind a refused one get the same error.
+    RefuseLaterBatches,
     /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.
     FlushBeforeConfirming,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.

@@ -178,14 +178,11 @@ impl Endings {
     }
 
     fn add_own_outcome(&mut self, prepared: &Transaction, epoch: ProducerEpoch) {
-        let (commit, epochs) = (
-            prepared.state == TransactionStatus::PrepareCommit,
-            epoch..epoch.saturating_add(1),
-        );
+        let commit = prepared.state == TransactionStatus::PrepareCommit;
         for partition in partitions_of(prepared) {
             let outcomes = self.own_outcomes.entry(partition).or_default();
             let previous = outcomes.pop_if(|last| last.commit == commit && last.epochs.end == epoch);
-            let epochs = previous.map_or(epoch, |previous| previous.epochs.start)..epochs.end;
+            let epochs = previous.map_or(epoch, |previous| previous.epochs.start)..epoch.saturating_add(1);
             outcomes.push(Outcome { commit, epochs });
         }
     }

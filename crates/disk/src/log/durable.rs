@@ -169,6 +169,10 @@ impl Log {
         (due > self.recovery_point()).then_some(due)
     }
 
+    pub(super) fn flush_if_due(&self, now: Timestamp) -> Result<(), Rejection> {
+        self.flush_due(now).map_or(Ok(()), |up_to| self.flush(up_to, now))
+    }
+
     /// Whether `flush.ms` has passed since the last flush.
     pub(super) fn has_waited_for_flush(&self, now: Timestamp) -> bool {
         now.saturating_sub(self.last_flush.load(Ordering::Relaxed)) >= self.settings().flush_ms

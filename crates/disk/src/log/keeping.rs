@@ -79,20 +79,14 @@ impl LogDirs {
 
     /// Flushes closed segments, and the active ones if `flush.ms` has passed.
     pub fn flush(&self, now: Timestamp) -> Vec<FailedDir> {
-        self.each(|hosted| match hosted.log.flush_due(now) {
-            Some(up_to) => hosted.log.flush(up_to, now),
-            None => Ok(()),
-        })
+        self.each(|hosted| hosted.log.flush_if_due(now))
     }
 
     /// Flushes the logs in this dir whose `flush.ms` has passed. It does not wait for the full segments of other logs.
     pub fn flush_by_time(&self, dir: &Arc<Dir>, now: Timestamp) -> Vec<FailedDir> {
         self.each(|Hosted { log, dir: own, .. }| {
             let is_due = Arc::ptr_eq(own, dir) && log.has_waited_for_flush(now);
-            match is_due.then(|| log.flush_due(now)).flatten() {
-                Some(up_to) => log.flush(up_to, now),
-                None => Ok(()),
-            }
+            if is_due { log.flush_if_due(now) } else { Ok(()) }
         })
     }
 

@@ -3,6 +3,7 @@
 use crate::services::{ControllerAccess, Metadata};
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
+use ottla_base::protocol::topics;
 use ottla_decisions::metadata::Image;
 use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
     let int = |key: &str| config.values().int(key);
     let (prefix, configs) = match name.as_str() {
-        "__consumer_offsets" => {
+        topics::CONSUMER_OFFSETS => {
             let size = int("offsets.topic.segment.bytes");
             let configs = [
                 ("cleanup.policy", "compact".into()),
@@ -20,7 +21,7 @@ pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
             ];
             ("offsets.topic", configs.to_vec())
         }
-        "__transaction_state" => {
+        topics::TRANSACTION_STATE => {
             let configs = [
                 ("unclean.leader.election.enable", "false".into()),
                 ("compression.type", "uncompressed".into()),
@@ -30,7 +31,7 @@ pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
             ];
             ("transaction.state.log", configs.to_vec())
         }
-        "__share_group_state" => {
+        topics::SHARE_GROUP_STATE => {
             let configs = [
                 ("cleanup.policy", "delete".into()),
                 ("compression.type", "producer".into()),

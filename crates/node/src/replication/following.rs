@@ -9,6 +9,7 @@
 use crate::replication::partition::{Held, Partition};
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
+use ottla_base::protocol::topics::SHARE_GROUP_STATE;
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
@@ -16,9 +17,6 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 use tracing::warn;
-
-/// The topic whose old records are deleted once later ones replace them.
-const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
 /// own log has records of a transaction whose marker is empty.

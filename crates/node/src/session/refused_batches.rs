@@ -6,8 +6,10 @@
 
 use ottla_base::locks::Mutex;
 use ottla_base::record::header::BatchHeader;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
 use ottla_schema::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_schema::wire::LONGEST_TOPIC;
 use ottla_schema::writer::Records;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -25,7 +27,6 @@ const PASSING: [ErrorCode; 5] = [
 const IN_FLIGHT_MS: i64 = 30_000;
 /// Maximum number of refusals that a connection remembers.
 const MOST: usize = 1_024;
-const LONGEST_NAME: usize = 249;
 
 /// A batch with sequence numbers.
 #[derive(Clone, Copy)]
@@ -46,7 +47,7 @@ impl Numbered {
         let header = BatchHeader::parse(records).filter(BatchHeader::has_producer_id)?;
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         // A longer name belongs to no topic, and would be hashed again for each partition of the request.
-        let name = Some(&topic.name).filter(|name| name.len() <= LONGEST_NAME);
+        let name = Some(&topic.name).filter(|name| name.len() <= LONGEST_TOPIC);
         let identity = (name, topic.topic_id, data.index, producer_id, epoch);
         Some(Numbered {
             key: BuildHasherDefault::<DefaultHasher>::default().hash_one(identity),
@@ -91,7 +92,7 @@ pub struct RefusedBatches {
 
 impl RefusedBatches {
     pub fn has_any(&self) -> bool {
-        self.has_any.load(Ordering::Relaxed)
+        self.has_any.load(Ordering::Relaxed) && holds(Rule::RefuseLaterBatches)
     }
 
     /// Call this if a batch is refused. Those behind the first one do not renew the time, because the producer may have given it up.

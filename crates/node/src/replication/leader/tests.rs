@@ -269,3 +269,13 @@ fn a_follower_may_still_join_as_long_as_it_makes_progress() {
         [false, true]
     );
 }
+
+#[test]
+fn a_follower_that_is_stuck_above_the_floor_keeps_the_others_out_only_for_a_while() {
+    let World { mut leader, now, .. } = World::new(&[1]);
+    leader.refuse_below(Some(50), Vec::new(), now);
+    for (later, is_admitted) in [(LAG, false), (LAG + 1, true)] {
+        assert!(leader.admits(2, 50, LAG, || now + later));
+        assert_eq!(leader.admits(3, 10, LAG, || now + later), is_admitted);
+    }
+}
