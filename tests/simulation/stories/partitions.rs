@@ -850,6 +850,8 @@ async fn topic_appears_between_batches(stage: &Stage) {
     topics::delete(1, NUMBERS.name).await;
     send_numbered(&mut client, 0).await;
     NUMBERS.create().await;
+    // The connection may have waited this long for another request.
+    sleep(Duration::from_secs(40)).await;
     expect_same_refusal(stage, &mut client, 0, ErrorCode::UnknownTopicOrPartition).await;
 }
 

@@ -392,8 +392,7 @@ impl Appender<'_> {
         if let Err(refusal) = appended
             && let Some(batch) = batch()
         {
-            let now = self.partitions.clock.now();
-            self.cx.peer.refused_batches.note(&batch, refusal.code, now);
+            self.cx.peer.refused_batches.note(&batch, refusal.code);
         }
     }
 
@@ -448,7 +447,7 @@ impl Appender<'_> {
         };
         if refused.has_any()
             && let Some(batch) = numbered()
-            && let Some(error) = refused.error_for(&batch, producer, now)
+            && let Some(error) = refused.error_for(&batch, producer)
         {
             return Err(error.into());
         }

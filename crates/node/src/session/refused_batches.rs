@@ -3,11 +3,14 @@
 //! A producer sends several batches before it has the first answer. If the cause of the error passes in between, the later ones
 //! must get that error, too. Otherwise they are out of order, and librdkafka raises its epoch and writes batches twice. And a partition
 //! that does not know the producer yet would accept them. librdkafka then reports the refused batch as delivered.
+//!
+//! No time limit tells which batches were sent behind a refused one, because a connection may wait for any time between two requests.
+//! Instead, each batch is refused only once for this reason. A producer that repeats it has seen the earlier answers, too.
 
 use ottla_base::locks::Mutex;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
+use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
 use ottla_schema::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_schema::wire::LONGEST_TOPIC;
 use ottla_schema::writer::Records;
@@ -23,10 +26,8 @@ const PASSING: [ErrorCode; 5] = [
     ErrorCode::NotEnoughReplicas,
     ErrorCode::KafkaStorageError,
 ];
-/// How long a refusal is remembered. It is the default of a producer's `request.timeout.ms`.
-const IN_FLIGHT_MS: i64 = 30_000;
-/// Maximum number of refusals that a connection remembers.
-const MOST: usize = 1_024;
+/// A connection remembers at least this many of its latest refusals, and at most twice as many.
+const LATEST: usize = 1_024;
 
 /// A batch with sequence numbers.
 #[derive(Clone, Copy)]
@@ -63,23 +64,18 @@ impl Numbered {
     }
 }
 
+/// The latest batch of a producer that was refused in one partition.
 #[derive(Clone, Copy)]
 struct Refused {
-    /// The lowest sequence number that was refused.
     sequence: i32,
     error: ErrorCode,
-    time: Timestamp,
 }
 
-impl Refused {
-    /// Whether this batch may have been sent behind the refused one.
-    fn is_before(&self, batch: &Numbered, now: Timestamp) -> bool {
-        self.sequence < batch.sequence && self.is_recent(now)
-    }
-
-    fn is_recent(&self, now: Timestamp) -> bool {
-        (now.saturating_sub(IN_FLIGHT_MS)..=now).contains(&self.time)
-    }
+/// Refusals by `Numbered::key`. When `recent` is full, it replaces `older`.
+#[derive(Default)]
+struct Refusals {
+    recent: BTreeMap<u64, Refused>,
+    older: BTreeMap<u64, Refused>,
 }
 
 /// The refusals of one connection. Only that connection uses them, one request at a time.
@@ -87,7 +83,7 @@ impl Refused {
 pub struct RefusedBatches {
     /// Saves the lock while there are none.
     has_any: AtomicBool,
-    by_key: Mutex<BTreeMap<u64, Refused>>,
+    refusals: Mutex<Refusals>,
 }
 
 impl RefusedBatches {
@@ -95,17 +91,17 @@ impl RefusedBatches {
         self.has_any.load(Ordering::Relaxed) && holds(Rule::RefuseLaterBatches)
     }
 
-    /// Call this if a batch is refused. Those behind the first one do not renew the time, because the producer may have given it up.
-    pub fn note(&self, batch: &Numbered, error: ErrorCode, time: Timestamp) {
-        let mut by_key = self.by_key.lock();
-        if !PASSING.contains(&error) || by_key.get(&batch.key).is_some_and(|first| first.is_before(batch, time)) {
+    /// Call this if a batch is refused, also because of `error_for`.
+    pub fn note(&self, batch: &Numbered, error: ErrorCode) {
+        if !PASSING.contains(&error) {
             return;
         }
-        if by_key.len() >= MOST {
-            by_key.clear();
+        let mut refusals = self.refusals.lock();
+        if refusals.recent.len() >= LATEST {
+            refusals.older = std::mem::take(&mut refusals.recent);
         }
         let sequence = batch.sequence;
-        by_key.insert(batch.key, Refused { sequence, error, time });
+        refusals.recent.insert(batch.key, Refused { sequence, error });
         self.has_any.store(true, Ordering::Relaxed);
     }
 
@@ -115,19 +111,61 @@ impl RefusedBatches {
         &self,
         batch: &Numbered,
         producer: impl FnOnce(ProducerId) -> Option<(ProducerEpoch, i32)>,
-        now: Timestamp,
     ) -> Option<ErrorCode> {
-        let mut by_key = self.by_key.lock();
-        while let Some(expired) = by_key.first_entry().filter(|first| !first.get().is_recent(now)) {
-            expired.remove();
-        }
-        self.has_any.store(!by_key.is_empty(), Ordering::Relaxed);
-        let refused = by_key
-            .get(&batch.key)
-            .copied()
-            .filter(|refused| refused.is_before(batch, now))?;
-        drop(by_key);
+        let refused = self.take_before(batch)?;
         let is_decided = producer(batch.producer_id).is_some_and(|last| batch.is_decided_by(last));
         (!is_decided).then_some(refused.error)
+    }
+
+    /// Removes the refusal of an earlier batch of the same producer and partition.
+    fn take_before(&self, batch: &Numbered) -> Option<Refused> {
+        let Refusals { recent, older } = &mut *self.refusals.lock();
+        let refused = *recent.get(&batch.key).or(older.get(&batch.key))?;
+        if refused.sequence >= batch.sequence {
+            return None;
+        }
+        recent.remove(&batch.key);
+        older.remove(&batch.key);
+        self.has_any.store(recent.len() + older.len() > 0, Ordering::Relaxed);
+        Some(refused)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ERROR: ErrorCode = ErrorCode::NotLeaderOrFollower;
+
+    fn batch(key: u64, sequence: i32) -> Numbered {
+        Numbered {
+            key,
+            producer_id: 7,
+            epoch: 0,
+            sequence,
+        }
+    }
+
+    /// Whether this batch passes in a partition that does not know its producer.
+    fn passes(refused: &RefusedBatches, batch: Numbered) -> bool {
+        let error = refused.error_for(&batch, |_| None);
+        error.inspect(|error| refused.note(&batch, *error)).is_none()
+    }
+
+    #[test]
+    fn a_producer_that_does_not_repeat_the_refused_batch_gets_through_with_its_next_attempt() {
+        let refused = RefusedBatches::default();
+        refused.note(&batch(1, 3), ERROR);
+        let sent = [8, 9, 8, 9].map(|sequence| passes(&refused, batch(1, sequence)));
+        assert_eq!(sent, [false, false, true, true]);
+        assert_eq!(refused.error_for(&batch(1, 10), |_| Some((0, 9))), None);
+        assert!(!refused.has_any());
+    }
+
+    #[test]
+    fn old_refusals_do_not_push_out_the_latest_ones() {
+        let (refused, count) = (RefusedBatches::default(), LATEST as u64);
+        (0..=3 * count).for_each(|key| refused.note(&batch(key, 0), ERROR));
+        assert!(passes(&refused, batch(0, 1)) && !passes(&refused, batch(2 * count + 1, 1)));
     }
 }
