@@ -311,10 +311,11 @@ impl Controller {
             return;
         }
         let (mut clear, mut names) = (Vec::new(), BTreeSet::new());
+        let new_default = new_default_min_isr(records);
         for record in records.iter() {
             if let MetadataRecord::Config(config) = record
                 && config.name == MIN_ISR
-                && !self.keeps_min_isr(config)
+                && !self.keeps_min_isr(config, new_default)
             {
                 let is_topic = config.resource_type == ResourceKind::Topic.code();
                 // An empty name clears them for all topics.
@@ -344,9 +345,9 @@ impl Controller {
         }
     }
 
-    /// Whether the same min.insync.replicas applies before and after this record. Kafka clears the eligible replicas even
+    /// Whether the same min.insync.replicas applies before and after this record's request. Kafka clears the eligible replicas even
     /// then, and loses their records if the leader's power fails.
-    fn keeps_min_isr(&self, record: &ConfigRecord) -> bool {
+    fn keeps_min_isr(&self, record: &ConfigRecord, new_default: Option<Option<&str>>) -> bool {
         let of_cluster = self.image().config(&ConfigResource::all_brokers());
         let of_cluster = of_cluster
             .and_then(|values| values.get(MIN_ISR))
@@ -354,11 +355,22 @@ impl Controller {
         let new = record.value.as_deref().map(str::trim);
         if record.resource_type == ResourceKind::Topic.code() {
             let old = self.image().topic_value(&record.resource_name, MIN_ISR);
-            self.image().topic(&record.resource_name).is_some() && old.or(of_cluster) == new.or(of_cluster)
+            let new = new.or(new_default.unwrap_or(of_cluster));
+            self.image().topic(&record.resource_name).is_some() && old.or(of_cluster) == new
         } else {
             record.resource_name.is_empty() && of_cluster == new
         }
     }
+}
+
+/// What these records set the cluster's min.insync.replicas to; `None` if they leave it alone.
+fn new_default_min_isr(records: &[MetadataRecord]) -> Option<Option<&str>> {
+    records.iter().find_map(|record| match record {
+        MetadataRecord::Config(config) if config.name == MIN_ISR && config.resource_name.is_empty() => {
+            Some(config.value.as_deref().map(str::trim))
+        }
+        _ => None,
+    })
 }
 
 /// Records that name the candidates again for each partition of this topic that waits for one of them. With `keeps_min_isr`,
@@ -429,19 +441,22 @@ mod tests {
     use crate::controller::testing::World;
     use ottla_schema::incremental_alter_configs_request as incremental;
 
-    fn alter(world: &mut World, kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> (i16, String) {
+    fn resource(kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> incremental::AlterConfigsResource {
         let config = |(name, config_operation, value): &(&str, i8, Option<&str>)| incremental::AlterableConfig {
             name: (*name).into(),
             config_operation: *config_operation,
             value: value.map(|value| value.into()),
         };
-        let resource = incremental::AlterConfigsResource {
+        incremental::AlterConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
             configs: configs.iter().map(config).collect(),
-        };
+        }
+    }
+
+    fn alter(world: &mut World, kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> (i16, String) {
         let request = IncrementalAlterConfigsRequest {
-            resources: vec![resource],
+            resources: vec![resource(kind, name, configs)],
             validate_only: false,
         };
         let reply = world.run(|controller, _| controller.incremental_alter_configs(&Caller::any(1), &request));
@@ -486,6 +501,25 @@ mod tests {
             let eligible = &world.image().partition(topic, 0).unwrap().eligible_leaders;
             assert_eq!(eligible.contains(&1), stays, "{name}: {value:?}");
         }
+    }
+
+    #[test]
+    fn eligible_replicas_are_cleared_if_one_request_removes_the_topics_value_and_lowers_the_default() {
+        let mut world = World::with_brokers(2);
+        let topic = world.topic("a", 1, 2);
+        for (kind, name) in [(4, ""), (2, "a")] {
+            assert_eq!(alter(&mut world, kind, name, &[(MIN_ISR, 0, Some("2"))]).0, 0);
+        }
+        world.fence(1);
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![
+                resource(2, "a", &[(MIN_ISR, 1, None)]),
+                resource(4, "", &[(MIN_ISR, 0, Some("1"))]),
+            ],
+            validate_only: false,
+        };
+        world.run(|controller, _| controller.incremental_alter_configs(&Caller::any(1), &request));
+        assert!(world.image().partition(topic, 0).unwrap().eligible_leaders.is_empty());
     }
 
     #[test]
