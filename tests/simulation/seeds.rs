@@ -38,7 +38,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 45] = [
+const RULES_OF_STORIES: [(&str, &str); 46] = [
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
@@ -46,6 +46,7 @@ const RULES_OF_STORIES: [(&str, &str); 45] = [
     ("NameEndBehindHole", "hole-reaches-beyond-the-leaders-end"),
     ("FlagHoles", "all-lack-a-compacted-segment"),
     ("RefuseLaterBatches", "topic-appears-between-batches"),
+    ("FlushShareEpoch", "share-reset-after-power-failure"),
     ("FlushBeforeConfirming", "follower-cannot-flush"),
     ("FindLastMarker", "marker-lost-after-a-roll"),
     ("ProveOutcomes", "markers-lost-again-and-again"),

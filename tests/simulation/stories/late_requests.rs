@@ -4,7 +4,7 @@ use crate::client::{Client, GROUP};
 use crate::cluster::CONTROLLER;
 use crate::committers::{commit_request, committed};
 use crate::configs::{TOPIC, set_config_at};
-use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
+use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics::{ALL as TOPICS, NUMBERS, create};
 use ottla_base::system::simulated::net;
 use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
@@ -25,6 +25,9 @@ pub const ALL: &[Story] = &[
     story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
     story("deletion-outlasts-a-pause", CLUSTER, |stage| {
         Box::pin(deletion_outlasts_a_pause(stage))
+    }),
+    story("share-reset-after-power-failure", ALONE, |stage| {
+        Box::pin(share_reset_after_power_failure(stage))
     }),
     story("share-deletion-outlasts-a-pause", CLUSTER, |stage| {
         Box::pin(share_deletion_outlasts_a_pause(stage))
@@ -141,8 +144,36 @@ async fn share_deletion_outlasts_a_pause(stage: &Stage) {
     }
 }
 
+/// The states of a share group must not get ahead of its epoch, whatever a power failure takes.
+async fn share_reset_after_power_failure(stage: &Stage) {
+    let mut client = Client::new("admin", WIDE);
+    create(WIDE, WIDTH, Vec::new()).await;
+    for _ in 0..4 {
+        for _ in 0..3 {
+            rewind_share_group(&mut client).await;
+        }
+        stage.cluster.lose_power(1).await;
+        stage.cluster.start(1);
+        while count_share_offsets(&mut client, 1).await == 0 {
+            sleep(Duration::from_millis(100)).await;
+        }
+        if try_to_rewind(&mut client).await.is_none() {
+            stage.history.wrong("the first reset after a power failure is refused");
+        }
+    }
+}
+
 /// Lets the group begin at offset 0 in all partitions, and returns its coordinator.
 async fn rewind_share_group(client: &mut Client) -> i32 {
+    loop {
+        if let Some(coordinator) = try_to_rewind(client).await {
+            return coordinator;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn try_to_rewind(client: &mut Client) -> Option<i32> {
     let partition = |partition_index| alter::AlterShareGroupOffsetsRequestPartition {
         partition_index,
         start_offset: 0,
@@ -154,15 +185,13 @@ async fn rewind_share_group(client: &mut Client) -> i32 {
             partitions: (0..WIDTH).map(partition).collect(),
         }],
     };
-    loop {
-        let coordinator = client.coordinator("g", GROUP).await;
-        let answer: io::Result<AlterShareGroupOffsetsResponse> = client.ask(coordinator, &request, 0).await;
-        let topic = answer.ok().and_then(|mut answer| answer.responses.pop());
-        if topic.is_some_and(|topic| topic.partitions.iter().all(|partition| partition.error_code == 0)) {
-            return coordinator;
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
+    let coordinator = client.coordinator("g", GROUP).await;
+    let mut answer: AlterShareGroupOffsetsResponse = client.ask(coordinator, &request, 0).await.ok()?;
+    let partitions = answer.responses.pop()?.partitions;
+    partitions
+        .iter()
+        .all(|partition| partition.error_code == 0)
+        .then_some(coordinator)
 }
 
 /// How many of the first partitions have a start offset.

@@ -81,6 +81,8 @@ pub enum Rule {
     NameEndBehindHole,
     /// A leader tells its followers if a gap may come from a missing segment and not from compaction.
     FlagHoles,
+    /// An only replica flushes the epoch of a share group before its states are reset.
+    FlushShareEpoch,
     /// The batches that a producer has sent behind a refused one get the same error.
     RefuseLaterBatches,
     /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.

@@ -6,6 +6,7 @@ use crate::handling::share_states::change_partitions;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, spawn};
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -110,6 +111,10 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
     let state_epoch = change_partitions(coordinators, group, PartitionsChange::BeginReset(wanted))
         .await?
         .epoch;
+    // The states are flushed. If a power failure took the group's epoch, they would refuse its next reset, or take it for this one.
+    if holds(Rule::FlushShareEpoch) {
+        coordinators.groups.flush_if_alone(&coordinators.image(), group).await?;
+    }
     let began = Instant::now();
     for (topic_id, partitions) in offsets.values_mut() {
         for some in Vec::from_iter(partitions).chunks_mut(AT_ONCE) {

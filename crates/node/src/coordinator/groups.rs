@@ -54,6 +54,12 @@ impl GroupCoordinators {
         self.topic.run(image, group, command).await
     }
 
+    /// Flushes the records of a group if they have no other replica.
+    pub async fn flush_if_alone(&self, image: &Image, group: &str) -> Result<(), ErrorCode> {
+        let index = self.partition_of(image, group).ok_or(ErrorCode::NotCoordinator)?;
+        self.topic.flush_if_alone(image, index).await
+    }
+
     /// Passes a command to all group coordinators of this broker.
     pub async fn run_all(&self, command: impl FnMut() -> Command) -> Vec<Result<Reply, ErrorCode>> {
         self.topic.coordinators.run_all(command).await

@@ -57,19 +57,11 @@ impl ShareCoordinators {
         let Reply::State(result) = self.topic.coordinators.run(index, command).await? else {
             return Err(ErrorCode::UnknownServerError.into());
         };
-        let known = image.topic(TOPIC).and_then(|topic| topic.partition(index));
         // A group never creates a state twice. If a power failure took it, the share partition could not be read any more.
-        if initializes && result.is_ok() && known.is_some_and(|known| known.replicas.len() == 1) {
-            self.flush(index).await?;
+        if initializes && result.is_ok() {
+            self.topic.flush_if_alone(image, index).await?;
         }
         result
-    }
-
-    async fn flush(&self, index: PartitionId) -> Result<(), ErrorCode> {
-        let shard = self.topic.coordinators.shard(index).ok_or(ErrorCode::NotCoordinator)?;
-        let (partition, now) = (shard.partition.clone(), self.host.clock.now());
-        let flushing = system::spawn_blocking(move || partition.flush(now).map_err(|rejection| rejection.code));
-        flushing.await.unwrap_or(Err(ErrorCode::UnknownServerError))
     }
 
     /// Starts and stops coordinators after a change of the partition leaders.
@@ -122,7 +114,7 @@ impl ShareCoordinators {
             }
         }
         // The new log start offset is flushed, so the snapshots must be on the disk before it.
-        self.flush(index).await?;
+        self.topic.flush(index).await?;
         // Under another leader, the log may have been truncated meanwhile.
         if coordinators.epoch(index) != Some(shard.epoch) {
             return Err(ErrorCode::NotCoordinator);

@@ -9,6 +9,7 @@ use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::machine::{Machine, Written};
 use ottla_base::record::compress::Compression;
+use ottla_base::system;
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
 use ottla_decisions::group::hash;
 use ottla_decisions::metadata::{Changes, CoordinatorInputs, Image};
@@ -59,6 +60,7 @@ pub struct Topic<M: Machine> {
     pub(super) node_id: NodeId,
     pub replicas: Arc<Replicas>,
     pub coordinators: Arc<Coordinators<M>>,
+    clock: SharedClock,
     /// Number of partitions when this broker first saw the topic; 0 if there is no topic. As in Kafka, partitions that
     /// are added later count only after a restart. Otherwise existing groups would move.
     partitions: AtomicI32,
@@ -89,6 +91,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
             node_id: host.node_id,
             replicas: host.replicas.clone(),
             coordinators: Coordinators::new(maker, host.clock.clone()),
+            clock: host.clock.clone(),
             partitions: AtomicI32::new(0),
         }
     }
@@ -105,6 +108,22 @@ impl<M: Machine<Record: Written>> Topic<M> {
         // Without the topic there is no coordinator.
         let partition = self.partition_of(image, name).ok_or(ErrorCode::NotCoordinator)?;
         self.coordinators.run(partition, command).await
+    }
+
+    /// Flushes a partition whose coordinator runs on this broker.
+    pub async fn flush(&self, index: PartitionId) -> Result<(), ErrorCode> {
+        let shard = self.coordinators.shard(index).ok_or(ErrorCode::NotCoordinator)?;
+        let (partition, now) = (shard.partition.clone(), self.clock.now());
+        let flushing = system::spawn_blocking(move || partition.flush(now).map_err(|rejection| rejection.code));
+        flushing.await.unwrap_or(Err(ErrorCode::UnknownServerError))
+    }
+
+    /// Flushes a partition if it has no other replica, so that one power failure cannot take its records.
+    pub async fn flush_if_alone(&self, image: &Image, index: PartitionId) -> Result<(), ErrorCode> {
+        match image.topic(self.name).and_then(|topic| topic.partition(index)) {
+            Some(known) if known.replicas.len() == 1 => self.flush(index).await,
+            _ => Ok(()),
+        }
     }
 
     /// Starts and stops coordinators after a change of the partition leaders.
