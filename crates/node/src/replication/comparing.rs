@@ -12,7 +12,7 @@
 //! Kafka's followers ignore that, and count only if their last epoch is the leader's.
 
 use crate::replication::following::{Diverging, Standing, as_negative, from_negative};
-use crate::replication::leader::FollowerFetch;
+use crate::replication::leader::{Floor, FollowerFetch, Leader};
 use crate::replication::partition::{Held, Partition};
 use ottla_base::clock::Uptime;
 use ottla_base::record::validate::Rejection;
@@ -67,6 +67,8 @@ struct Report {
     heard: Uptime,
     /// The leader epoch and the offset at which its log ends, if it has named them.
     end: Option<(LeaderEpoch, Offset)>,
+    /// Where the epoch of its last record ends in the leader's log. Its records from there on were never committed.
+    diverges_at: Option<Offset>,
     /// Whether it has records that it will copy again, and so names no log end.
     is_damaged: bool,
     /// The fetch that has shown a better log than the leader's.
@@ -153,6 +155,13 @@ impl Comparison {
         }
     }
 
+    /// Call this after `note`. `end_of` returns the end offset of a leader epoch in the leader's log.
+    fn note_divergence(&mut self, follower: NodeId, end_of: impl Fn(LeaderEpoch) -> Option<Offset>) {
+        if let Some(report) = self.followers.get_mut(&follower) {
+            report.diverges_at = report.end.and_then(|(epoch, _)| end_of(epoch));
+        }
+    }
+
     /// A follower whose broker was running, and that has more records or has not shown its log, if fewer than `fewest` others
     /// have shown that they have no more. It may only be unable to open the log or to reach the leader, and have the last copy of
     /// acknowledged records. A stale log proves nothing.
@@ -174,7 +183,7 @@ impl Comparison {
         let (successor, reached) = match verdict {
             Verdict::Wait => return false,
             Verdict::HandOver(fetch) => (self.followers.get(&fetch.id), fetch.offset),
-            Verdict::Serve => (None, self.best_end().unwrap_or(0)),
+            Verdict::Serve => (None, self.best().map_or(0, |(_, end)| end)),
         };
         let has_more = |report: &Report| report.better.is_some() && report.end > successor.and_then(|best| best.end);
         let report = self.followers.get(&follower);
@@ -209,28 +218,41 @@ impl Comparison {
         }
     }
 
-    /// If the leader's log has a hole: how far the follower has come that most likely has these records.
-    fn best_end(&self) -> Option<Offset> {
-        let ends = self.followers.values().filter_map(|report| report.end);
-        ends.max()
-            .filter(|_| self.hole.is_some())
-            .map(|(_, end)| end.min(self.end))
+    /// If the leader's log has a hole: the follower that most likely has these records, and how far it has come.
+    fn best(&self) -> Option<(NodeId, Offset)> {
+        let ends = self.followers.iter().filter_map(|(id, report)| {
+            let (epoch, end) = report.end?;
+            Some((epoch, end.min(report.diverges_at.unwrap_or(end)), *id))
+        });
+        let (_, end, id) = ends.max().filter(|_| self.hole.is_some())?;
+        Some((id, end.min(self.end)))
     }
 
-    /// The offset below which followers must not fetch at first, so that none copies the hole and is elected, and the exceptions.
-    /// If no intact follower has any of the missing records, a damaged one may still have them.
-    fn floor(&self) -> (Option<Offset>, Vec<NodeId>) {
+    /// The offsets below which followers must not fetch at first, so that none copies the hole and is elected. If no intact follower
+    /// has all missing records, a damaged one may still have them, and goes first.
+    fn floors(&self) -> Vec<Floor> {
+        let Some(hole) = self.hole else { return Vec::new() };
+        let hole_end = self.missing_until.map(|until| until.min(self.end));
+        let mut floors = Vec::from_iter(self.best().map(|(id, offset)| Floor {
+            offset,
+            exempt: Vec::new(),
+            awaited: Vec::from_iter((offset > hole && hole_end.is_some()).then_some(id)),
+        }));
         let damaged = self.followers.iter().filter(|(_, report)| report.is_damaged);
         let damaged = Vec::from_iter(damaged.map(|(id, _)| *id));
-        let hole_end = self
-            .missing_until
-            .filter(|_| self.hole.is_some())
-            .map(|until| until.min(self.end));
-        if hole_end.is_some() && self.best_end() <= self.hole && !damaged.is_empty() {
-            (hole_end, damaged)
-        } else {
-            (self.best_end(), Vec::new())
+        if let Some(offset) = hole_end
+            && floors.iter().all(|best| best.offset < offset)
+            && !damaged.is_empty()
+        {
+            // A log that ends before the hole has nothing to add.
+            floors.retain(|best| best.offset > hole);
+            floors.push(Floor {
+                offset,
+                exempt: damaged.clone(),
+                awaited: damaged,
+            });
         }
+        floors
     }
 
     /// The response to a follower.
@@ -326,6 +348,7 @@ impl Partition {
                 && let Some(comparison) = &mut held.comparison
             {
                 comparison.note(last_epoch, fetch, self.brokers.now());
+                comparison.note_divergence(fetch.id, |epoch| Some(held.log.epoch_end_offset(epoch)?.1));
                 question = Some(comparison.question());
             }
         });
@@ -532,18 +555,27 @@ impl Partition {
         }
     }
 
+    /// Call this after a fetch below the floor was refused.
+    pub(super) fn lower_floor(&self, held: &Held, leader: &mut Leader) {
+        let waits = !held.log.settings().unclean_leader_election && self.brokers.can_report_log_dirs();
+        let may_return = |id| waits && self.brokers.is_registered(id);
+        if let Some(awaited) = leader.lower_floor(self.brokers.longest_lag_ms(), self.brokers.now(), may_return) {
+            error!(
+                "{}-{} gets no other replica in sync until broker {awaited} fetches it, because that broker may have records that \
+                 were lost here. To give them up, set unclean.leader.election.enable=true for the topic",
+                self.topic, self.index
+            );
+        }
+    }
+
     fn begin_to_serve(&self, held: &mut Held) {
-        let (floor, exempt) = held
-            .comparison
-            .take()
-            .map(|comparison| comparison.floor())
-            .unwrap_or_default();
+        let floors = held.comparison.take().map(|comparison| comparison.floors());
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);
         if let Some(leader) = &held.leader {
             let mut leader = leader.lock();
             leader.begin_at(held.log.end_offset());
-            leader.refuse_below(floor, exempt, self.brokers.now());
+            leader.refuse_below(floors.unwrap_or_default(), self.brokers.now());
             self.advance(held, &leader);
         }
     }
@@ -639,6 +671,39 @@ mod tests {
             .into_iter()
             .for_each(|one| answer(&mut comparison, one, 0));
         assert_eq!(next_leader(&comparison, 0), Some(3));
+    }
+
+    #[test]
+    fn the_follower_that_can_fill_a_hole_may_fetch_after_it_has_cut_its_uncommitted_end() {
+        let mut comparison = Comparison {
+            hole: Some(40),
+            ..comparison()
+        };
+        answer(&mut comparison, (2, 3, 3, 70), 0);
+        comparison.note_divergence(2, |_| Some(60));
+        assert_eq!(comparison.floors()[0].offset, 60);
+    }
+
+    #[test]
+    fn a_damaged_follower_goes_first_unless_an_intact_one_has_all_missing_records() {
+        for (intact_end, expected) in [
+            (40, vec![(60, vec![3])]),
+            (50, vec![(50, vec![2]), (60, vec![3])]),
+            (70, vec![(70, vec![2])]),
+        ] {
+            let mut comparison = Comparison {
+                hole: Some(40),
+                missing_until: Some(60),
+                ..comparison()
+            };
+            answer(&mut comparison, (2, 4, 4, intact_end), 0);
+            answer(&mut comparison, (3, -1, -1, Offset::MAX), 0);
+            let floors = comparison.floors().into_iter();
+            assert_eq!(
+                Vec::from_iter(floors.map(|floor| (floor.offset, floor.awaited))),
+                expected
+            );
+        }
     }
 
     #[test]

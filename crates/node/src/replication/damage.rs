@@ -261,6 +261,7 @@ fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::leader::{Floor, Leader};
     use ottla_base::clock::ManualClock;
     use ottla_base::record::build::{BatchBuilder, BatchSpec};
     use ottla_base::record::compress::Compression;
@@ -373,6 +374,23 @@ mod tests {
             assert!(!partition.step_aside(0).unwrap());
             assert_eq!(partition.held().accepts_writes(&partition.brokers), !lacks_records);
         }
+    }
+
+    #[test]
+    fn a_new_leader_epoch_does_not_let_a_stale_follower_copy_a_hole() {
+        let (_folder, partition) = partition();
+        let mut known = metadata::Partition::new(0, vec![1, 2, 3], vec![Uuid::ONE; 3], vec![1]);
+        partition.follow_metadata(&known);
+        let now = partition.brokers.now();
+        let floor = || Floor {
+            offset: 5,
+            ..Floor::default()
+        };
+        let with_leader = |act: &dyn Fn(&mut Leader)| act(&mut partition.held().leader.as_ref().unwrap().lock());
+        with_leader(&|leader| leader.refuse_below(vec![floor()], now));
+        known.leader_epoch += 1;
+        partition.follow_metadata(&known);
+        with_leader(&|leader| assert!(!leader.admits(3, 0, || now)));
     }
 
     #[test]

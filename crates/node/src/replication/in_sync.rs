@@ -122,8 +122,11 @@ impl Partition {
         let held = self.held();
         match held.leader.as_ref().map(Mutex::lock) {
             Some(mut leader) if leader.has_follower(id) => {
-                let is_admitted = leader.admits(id, offset, self.brokers.longest_lag_ms(), || self.brokers.now());
-                is_admitted.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+                if leader.admits(id, offset, || self.brokers.now()) {
+                    return Ok(());
+                }
+                self.lower_floor(&held, &mut leader);
+                Err(ErrorCode::NotLeaderOrFollower)
             }
             _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),
             _ => Err(ErrorCode::NotLeaderOrFollower),

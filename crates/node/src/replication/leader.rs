@@ -38,7 +38,7 @@ pub struct Leader {
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
     /// Set if the leader's log has a hole: see `refuse_below`.
-    floor: Option<Floor>,
+    floors: Option<Floors>,
     elected_at: Uptime,
 }
 
@@ -49,12 +49,24 @@ const CLOSE_BEHIND_MS: i64 = 500;
 /// restarted before it could look into its spares.
 const STUCK_AFTER: u32 = 3;
 
-/// The lowest offset that followers may fetch, and the fetches from there on.
-#[derive(Debug)]
-struct Floor {
-    offset: Offset,
+/// The lowest offset that followers may fetch while the leader's log has a hole.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Floor {
+    pub offset: Offset,
     /// Followers that may fetch below the offset, because they copy their own damage again and have spares for the hole.
-    exempt: Vec<NodeId>,
+    pub exempt: Vec<NodeId>,
+    /// Followers that may have records which are known to be missing. The floor stays while they are away.
+    pub awaited: Vec<NodeId>,
+}
+
+/// The floor that applies now, and the fetches from there on.
+#[derive(Debug)]
+struct Floors {
+    current: Floor,
+    /// The floors that come next, the highest one last.
+    lower: Vec<Floor>,
+    /// Whether the log says why the floor stays.
+    has_warned: bool,
     /// When a follower last made progress from there, or had reached the end of the log.
     heard: Uptime,
     /// The highest offset that was fetched, and when that was for the first time.
@@ -152,7 +164,7 @@ impl Leader {
             proposed: None,
             followers: Vec::new(),
             own_end: end,
-            floor: None,
+            floors: None,
             elected_at: now,
         };
         leader.set_followers(known, now);
@@ -209,19 +221,50 @@ impl Leader {
         (self.epoch_start, self.own_end) = (end, end);
     }
 
-    /// Refuses fetches below this offset, as long as a follower makes progress above it. The leader's log has a hole, so a follower
-    /// that is further behind would copy it without these records, and could then be elected.
-    pub(crate) fn refuse_below(&mut self, offset: Option<Offset>, exempt: Vec<NodeId>, now: Uptime) {
-        self.floor = offset.map(|offset| Floor {
-            offset,
-            exempt,
+    /// Refuses fetches below the last of these floors. The leader's log has a hole, so a follower that is further behind would copy it
+    /// without these records, and could then be elected.
+    pub(crate) fn refuse_below(&mut self, mut floors: Vec<Floor>, now: Uptime) {
+        self.floors = floors.pop().map(|current| Floors {
+            furthest: (current.offset, now),
+            current,
+            lower: floors,
+            has_warned: false,
             heard: now,
-            furthest: (offset, now),
         });
     }
 
+    /// Goes on to the next floor if no follower has made progress above this one for `longest_lag_ms`, and none is awaited that
+    /// `may_return`. The first time that it stays only for such a follower, that one is returned.
+    pub(crate) fn lower_floor(
+        &mut self,
+        longest_lag_ms: i64,
+        now: Uptime,
+        may_return: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let floors = self
+            .floors
+            .as_ref()
+            .filter(|floors| now - floors.heard > longest_lag_ms)?;
+        let is_awaited = |id: &NodeId| floors.current.awaited.contains(id) && may_return(*id);
+        let awaited = self.late_followers(longest_lag_ms).find(is_awaited);
+        if awaited.is_none() {
+            let lower = self.floors.take()?.lower;
+            self.refuse_below(lower, now);
+        }
+        awaited.filter(|_| {
+            self.floors
+                .as_mut()
+                .is_some_and(|floors| !std::mem::replace(&mut floors.has_warned, true))
+        })
+    }
+
+    /// Call this if this broker has also led the previous leader epoch. The hole in its log is still there.
+    pub(crate) fn keep_floor_of(&mut self, previous: &mut Leader) {
+        self.floors = previous.floors.take();
+    }
+
     /// Whether a follower may fetch from this offset now.
-    pub(crate) fn admits(&mut self, id: NodeId, offset: Offset, longest_lag_ms: i64, now: impl Fn() -> Uptime) -> bool {
+    pub(crate) fn admits(&mut self, id: NodeId, offset: Offset, now: impl Fn() -> Uptime) -> bool {
         // Noted here, because a fetch that meets damage does not get as far as `fetched`.
         let reached = if offset <= self.own_end { offset } else { 0 };
         if !self.has_followers_in_sync()
@@ -243,10 +286,10 @@ impl Leader {
                 }
             }
         }
-        let Some(floor) = &mut self.floor else { return true };
+        let Some(floor) = &mut self.floors else { return true };
         let now = now();
-        if offset < floor.offset && !floor.exempt.contains(&id) {
-            return self.floor.take_if(|floor| now - floor.heard > longest_lag_ms).is_some();
+        if offset < floor.current.offset && !floor.current.exempt.contains(&id) {
+            return false;
         }
         // A follower that is stuck at the damage must not keep out one that could repair it from its spares.
         if reached > floor.furthest.0 || reached == self.own_end {
@@ -261,7 +304,7 @@ impl Leader {
     /// Whether complete replicas may still join the ISR: this broker has led only for a short time, or a follower is catching
     /// up from beyond a hole.
     pub(crate) fn expects_followers(&self, longest_lag_ms: i64, now: Uptime) -> bool {
-        let since = self.floor.as_ref().map_or(self.elected_at, |floor| floor.furthest.1);
+        let since = self.floors.as_ref().map_or(self.elected_at, |floor| floor.furthest.1);
         now - since < longest_lag_ms
     }
 

@@ -265,7 +265,7 @@ impl Partition {
                 leader.lock().update(known, now);
                 Some(leader)
             }
-            _ => {
+            previous => {
                 // An only replica acknowledges records once they are flushed. Those that still wait for that are committed
                 // now, so that no follower joins the ISR and takes over without them.
                 if !is_new && role.leads && holds(Rule::CommitUnflushed) {
@@ -276,7 +276,11 @@ impl Partition {
                 } else {
                     held.log.high_watermark()
                 };
-                Some(Mutex::new(Leader::begin(self.brokers.own, known, begins, now)))
+                let mut leader = Leader::begin(self.brokers.own, known, begins, now);
+                if let Some(previous) = previous {
+                    leader.keep_floor_of(&mut previous.lock());
+                }
+                Some(Mutex::new(leader))
             }
         };
         if let Some(leader) = &held.leader {

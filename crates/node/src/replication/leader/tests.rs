@@ -253,17 +253,17 @@ fn a_follower_may_still_join_as_long_as_it_makes_progress() {
     } = World::new(&[1]);
     for offset in [Offset::MAX, 10, 20, 30] {
         now = now + LAG / 2;
-        leader.admits(2, offset, LAG, || now);
-        leader.admits(3, 10, LAG, || now);
+        leader.admits(2, offset, || now);
+        leader.admits(3, 10, || now);
     }
     assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2]);
     leader.hold_back(2);
-    leader.admits(2, 30, LAG, || now + LAG);
+    leader.admits(2, 30, || now + LAG);
     assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2], "it was only throttled");
-    leader.admits(2, 30, LAG, || now + 2 * LAG);
+    leader.admits(2, 30, || now + 2 * LAG);
     assert_eq!(leader.late_followers(LAG).count(), 0);
     assert!(!leader.are_all_stuck_by(30, LAG), "it may have been restarted");
-    leader.admits(2, 30, LAG, || now + 2 * LAG);
+    leader.admits(2, 30, || now + 2 * LAG);
     assert_eq!(
         [10, 30].map(|offset| leader.are_all_stuck_by(offset, LAG)),
         [false, true]
@@ -271,11 +271,19 @@ fn a_follower_may_still_join_as_long_as_it_makes_progress() {
 }
 
 #[test]
-fn a_follower_that_is_stuck_above_the_floor_keeps_the_others_out_only_for_a_while() {
-    let World { mut leader, now, .. } = World::new(&[1]);
-    leader.refuse_below(Some(50), Vec::new(), now);
-    for (later, is_admitted) in [(LAG, false), (LAG + 1, true)] {
-        assert!(leader.admits(2, 50, LAG, || now + later));
-        assert_eq!(leader.admits(3, 10, LAG, || now + later), is_admitted);
+fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
+    for (is_stuck, may_return, stays) in [(true, true, false), (false, true, true), (false, false, false)] {
+        let World { mut leader, now, .. } = World::new(&[1]);
+        let floor = Floor {
+            offset: 50,
+            exempt: Vec::new(),
+            awaited: vec![2],
+        };
+        leader.refuse_below(vec![floor], now);
+        for (later, is_admitted) in [(0, false), (LAG, false), (LAG + 1, !stays)] {
+            assert!(!is_stuck || leader.admits(2, 50, || now + later));
+            leader.lower_floor(LAG, now + later, |_| may_return);
+            assert_eq!(leader.admits(3, 10, || now + later), is_admitted);
+        }
     }
 }
