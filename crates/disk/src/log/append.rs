@@ -203,7 +203,7 @@ impl Log {
         now: Timestamp,
     ) -> Result<Option<Offset>, Rejection> {
         let mut writer = self.writer();
-        self.make_room_for(records.len() as u64, &mut writer)?;
+        self.make_room(|| self.room_after(records.len() as u64), &mut writer)?;
         let last = self.append_copied(&mut writer, records, leader_epoch, now)?;
         self.release_spares(&mut writer, now);
         Ok(last)

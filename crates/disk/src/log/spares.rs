@@ -31,10 +31,33 @@ use tracing::warn;
 /// How many bytes of a spare are read at a time.
 const WINDOW: usize = 64 << 10;
 
-/// Spares must leave this share of the disk free.
-const FREE_PERCENT: u64 = 2;
-/// A copy with spares pauses before it takes the last bytes of a disk, or the last percent of a small one.
+/// The last bytes of a disk, which a copy with spares does not take. On a small disk, it is the last percent.
 const LAST_BYTES: u64 = 64 << 20;
+/// Spares leave room for this many segments, or 2 % of a small disk.
+const FREE_SEGMENTS: u64 = 8;
+
+/// How much room a disk has for a copy with spares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Enough,
+    /// No spare is made, and each is deleted as soon as the copy reaches it.
+    Scarce,
+    /// The copy pauses.
+    None,
+}
+
+impl Room {
+    pub(super) fn of(total: u64, free: u64, segment_bytes: u32) -> Room {
+        let wanted = (u64::from(segment_bytes) * FREE_SEGMENTS).max(2 * LAST_BYTES);
+        if free >= wanted.min(total / 50) {
+            Room::Enough
+        } else if free >= LAST_BYTES.min(total / 100) {
+            Room::Scarce
+        } else {
+            Room::None
+        }
+    }
+}
 
 /// The spare segments of one log.
 #[derive(Debug, Default)]
@@ -187,7 +210,7 @@ impl Log {
         crash_point::reached();
         if cut < segment.base_offset && position == 0 {
             fs::hard_link(segment.log_path(), &path)?;
-        } else if !self.has_room_for(segment.size() - position) {
+        } else if self.room_after(segment.size() - position) != Room::Enough {
             return Err(io::ErrorKind::StorageFull.into());
         } else {
             // The truncation shortens this file, so a link would lose the records, too.
@@ -465,18 +488,17 @@ impl Log {
         self.remove_spares(&mut self.writer());
     }
 
-    /// If the disk would be nearly full after these bytes were appended, deletes the spare that the copy has reached. Later ones
+    /// If `room` finds the disk nearly full, deletes the spare that the copy has reached. Later ones
     /// stay, because no other follower may have their records. Fails if they leave no room at all.
-    pub(super) fn make_room_for(&self, bytes: u64, writer: &mut Writer) -> Result<(), Rejection> {
-        if writer.spares.files.is_empty() || self.usable().is_err() || self.has_room_for(bytes) {
+    pub(super) fn make_room(&self, room: impl Fn() -> Room, writer: &mut Writer) -> Result<(), Rejection> {
+        if writer.spares.files.is_empty() || self.usable().is_err() || room() == Room::Enough {
             return Ok(());
         }
         let (end, files) = (self.end_offset(), &mut writer.spares.files);
         for offsets in files.extract_if(.., |offsets| offsets.start <= end) {
             self.remove_spare(&offsets);
         }
-        let is_full = |(total, free): (u64, u64)| free.saturating_sub(bytes) < LAST_BYTES.min(total / 100);
-        if files.is_empty() || !disk_space(&self.path()).is_ok_and(is_full) {
+        if files.is_empty() || room() != Room::None {
             return Ok(());
         }
         let message =
@@ -498,8 +520,11 @@ impl Log {
             .try_for_each(|path| remove_if_there(path));
     }
 
-    fn has_room_for(&self, bytes: u64) -> bool {
-        disk_space(&self.path()).is_ok_and(|(total, free)| free.saturating_sub(bytes) >= total / 100 * FREE_PERCENT)
+    /// The room that would be left if these bytes were written.
+    pub(super) fn room_after(&self, bytes: u64) -> Room {
+        let room =
+            |(total, free): (u64, u64)| Room::of(total, free.saturating_sub(bytes), self.settings().segment_bytes);
+        disk_space(&self.path()).map_or(Room::Scarce, room)
     }
 
     /// Has the spares deleted whose records are all in the log again.

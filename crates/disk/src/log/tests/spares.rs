@@ -1,9 +1,9 @@
 //! A log that is copied again falls back on its old segments where the leader's log is damaged.
 
+use crate::log::spares::Room;
 use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, World, batch_of, marker, transactional};
 use crate::log::{How, Missed, Undelivered};
-use crate::storage::limits::disk_space;
 use bytes::Bytes;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::build::BatchSpec;
@@ -67,11 +67,8 @@ fn spares_that_cannot_add_a_batch_are_not_claimed() {
     assert_eq!(world.log.end_with_spares(0), 15);
 }
 
-/// Prepares for an append that leaves only this many thousandths of the disk free.
-fn make_room_but_for(world: &World, thousandths: u64) -> Result<(), Rejection> {
-    let (total, free) = disk_space(&world.log.path()).unwrap();
-    let bytes = free.saturating_sub(total / 1_000 * thousandths);
-    world.log.make_room_for(bytes, &mut world.log.writer())
+fn make_room(world: &World, room: Room) -> Result<(), Rejection> {
+    world.log.make_room(|| room, &mut world.log.writer())
 }
 
 #[test]
@@ -79,7 +76,7 @@ fn on_a_nearly_full_disk_each_spare_is_deleted_when_the_copy_reaches_it() {
     let (world, whole) = cut_log();
     let mut left = Vec::new();
     for batch in &whole[1..] {
-        make_room_but_for(&world, 15).unwrap();
+        make_room(&world, Room::Scarce).unwrap();
         left.push(world.names().iter().filter(|name| name.ends_with(".spare")).count());
         world.log.append_as_follower(batch, 0, NOW).unwrap();
     }
@@ -93,8 +90,8 @@ fn on_a_full_disk_no_spare_is_given_up_for_records_that_are_missing_before_it() 
     let first = world.names().into_iter().filter(|name| name.ends_with(".spare")).min();
     std::fs::remove_file(world.path(&first.unwrap())).unwrap();
     world.restart();
-    assert!(make_room_but_for(&world, 15).is_ok());
-    assert!(make_room_but_for(&world, 0).is_err());
+    assert!(make_room(&world, Room::Scarce).is_ok());
+    assert!(make_room(&world, Room::None).is_err());
     assert_eq!(world.names().iter().filter(|name| name.ends_with(".spare")).count(), 3);
 }
 
@@ -294,10 +291,18 @@ fn a_log_that_was_once_compacted_takes_only_the_damaged_batch_from_a_spare() {
 }
 
 #[test]
-fn spares_are_kept_on_a_disk_that_is_95_percent_full() {
-    let (world, _) = cut_log();
-    make_room_but_for(&world, 50).unwrap();
-    assert!(world.log.append_spare(Undelivered::Unknown, 0, NOW));
+fn spares_are_kept_while_there_is_room_for_a_few_segments() {
+    const MIB: u64 = 1 << 20;
+    for (total, free, segment, expected) in [
+        (10_000_000, 10_000, 1_024, Room::Enough),
+        (10_000_000, 5_000, 1_024, Room::Scarce),
+        (10_000, 160, 1, Room::Enough),
+        (10_000, 60, 1, Room::None),
+        (100, 5, 1_024, Room::Enough),
+    ] {
+        let room = Room::of(total * MIB, free * MIB, segment << 20);
+        assert_eq!(room, expected, "{free} of {total} MiB");
+    }
 }
 
 #[test]
