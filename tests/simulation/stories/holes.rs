@@ -174,11 +174,13 @@ async fn two_lose_different_records(stage: &Stage) {
     let partition = [&NUMBERS, &PARTS][chance::below(2) as usize].partition(0);
     let [early, second, last] = shuffled_brokers();
     stage.let_lead(last).await;
-    let before = 1 + chance::below(5) as i32;
-    for (batches, broker) in [(before, early), (9 - before, second), (0, last)] {
-        stage
-            .write_sized(partition, batches, partition.topic.largest, PATIENCE)
-            .await;
+    // With two batches in a segment, a log may end in the middle of another one's hole.
+    let per_segment = 1 + chance::below(2) as usize;
+    set_config(TOPIC, partition.topic.name, "segment.ms", "600000").await;
+    let (all, before) = (9 * per_segment as i32, 1 + chance::below(5 * per_segment as u64) as i32);
+    for (batches, broker) in [(before, early), (all - before, second), (0, last)] {
+        let size = partition.topic.largest / per_segment;
+        stage.write_sized(partition, batches, size, PATIENCE).await;
         stage.cluster.stop(broker).await;
     }
     let (holed, short) = if chance::once_in(3) {
@@ -198,14 +200,27 @@ async fn two_lose_different_records(stage: &Stage) {
     for file in files.iter().skip(1).rev().take(newest) {
         remove(file).expect("a segment");
     }
-    if chance::once_in(2) {
+    let has_lost_power = chance::once_in(2);
+    if has_lost_power {
         stage.history.fault(format_args!("{short} has not flushed them"));
         look_like_a_power_failure(stage, short).expect("the folder of a node that does not run");
     }
-    for broker in shuffled_brokers() {
+    let order = shuffled_brokers();
+    // After a power failure, a leader does not know that it lacks records, and does not wait long for a broker that is away.
+    let restarted = (!has_lost_power).then(|| order[chance::below(2) as usize]);
+    for broker in order {
+        if let Some(restarted) = restarted.filter(|_| broker == order[2]) {
+            stage.history.fault(format_args!("{restarted} stops"));
+            stage.cluster.stop(restarted).await;
+        }
         stage.history.fault(format_args!("{broker} starts"));
         stage.cluster.start(broker);
         sleep(Duration::from_millis(chance::below(1_000))).await;
+    }
+    if let Some(broker) = restarted {
+        sleep(Duration::from_millis(chance::below(20_000))).await;
+        stage.history.fault(format_args!("{broker} starts"));
+        stage.cluster.start(broker);
     }
     for broker in shuffled_brokers() {
         stage.let_lead(broker).await;

@@ -413,7 +413,11 @@ impl Partition {
         if named_end <= theirs.end {
             return Ok(standing);
         }
-        self.as_follower.ahead_in.store(epoch, Ordering::Relaxed);
+        self.follow(epoch, |_| {
+            let leader = self.as_follower.leader.load(Ordering::Relaxed);
+            self.as_follower.ahead_of.store(leader, Ordering::Relaxed);
+            Ok(())
+        })?;
         let own_epoch = log.epoch_at(end - 1).or(log.latest_epoch()).unwrap_or(0);
         let own_epoch = if has_all {
             own_epoch.max(theirs.epoch)
@@ -439,16 +443,16 @@ impl Partition {
 
     /// Call this when the leader has served a fetch. It will not make way for this follower any more.
     pub(super) fn leader_serves(&self) {
-        if self.as_follower.ahead_in.load(Ordering::Relaxed) >= 0 {
-            self.as_follower.ahead_in.store(-1, Ordering::Relaxed);
+        if self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0 {
+            self.as_follower.ahead_of.store(-1, Ordering::Relaxed);
             // If this replica lacks records, it may have to be reported as lost again.
             self.brokers.damage_found.notify_one();
         }
     }
 
-    /// Whether this follower has a longer log than the leader of this epoch had when it compared them.
-    pub(super) fn is_ahead_in(&self, epoch: LeaderEpoch) -> bool {
-        self.as_follower.ahead_in.load(Ordering::Relaxed) == epoch
+    /// Whether this follower had a longer log than this leader when that compared them, and has not been served by it since.
+    pub(super) fn is_ahead_of(&self, leader: NodeId) -> bool {
+        leader >= 0 && self.as_follower.ahead_of.load(Ordering::Relaxed) == leader
     }
 
     /// Ends a comparison whose time is up. Returns `false` if there was none.

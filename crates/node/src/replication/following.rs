@@ -31,7 +31,7 @@ pub(super) struct FollowerMemory {
     /// How often it has begun with an empty log since it was last in sync, and with the present leader.
     pub copies_begun: AtomicU32,
     /// The broker that has led last.
-    leader: AtomicI32,
+    pub leader: AtomicI32,
     /// How often it has refused a gap or an old leader epoch since it was last in sync.
     pub refusals: AtomicU32,
     /// The leader epoch in which it has last compared the start of its empty log with the leader's.
@@ -42,8 +42,8 @@ pub(super) struct FollowerMemory {
     uncommitted_cut_in: AtomicI32,
     /// The leader epoch in which it has flushed its copy before joining the ISR.
     flushed_in: AtomicI32,
-    /// The leader epoch in which it has more records than its leader (`comparing.rs`).
-    pub ahead_in: AtomicI32,
+    /// Its leader, if that has fewer records (`comparing.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
+    pub ahead_of: AtomicI32,
 }
 
 impl FollowerMemory {
@@ -56,7 +56,7 @@ impl FollowerMemory {
             end_checked_in: AtomicI32::new(-1),
             uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
-            ahead_in: AtomicI32::new(-1),
+            ahead_of: AtomicI32::new(-1),
         }
     }
 
@@ -67,6 +67,9 @@ impl FollowerMemory {
     /// Each broker compacts on its own. So a new leader may have removed tombstones and markers for records that the
     /// previous one has sent only a moment ago, and a copy that is under way does not count as recent any more.
     pub fn note_leader(&self, leader: NodeId) {
+        if self.ahead_of.load(Ordering::Relaxed) != leader {
+            self.ahead_of.store(-1, Ordering::Relaxed);
+        }
         if leader >= 0 && self.leader.swap(leader, Ordering::Relaxed) != leader {
             self.copies_begun.store(0, Ordering::Relaxed);
         }
@@ -178,8 +181,8 @@ impl Partition {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             }
             let start = leaders_start(fetched.log_start);
-            // Later records replace the deleted ones in this topic, so they must reach the disk before the new start does.
-            if start > log.log_start() && self.topic == SHARE_GROUP_STATE {
+            // The later records must reach the disk before the new start does.
+            if start > log.log_start() && replaces_deleted_records(log) {
                 may_take_long(|| log.flush(log.end_offset(), now))?;
             }
             log.advance_log_start(start)
@@ -380,6 +383,7 @@ impl Partition {
     fn begin_anew(&self, log: &Log, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<(), Rejection> {
         log.truncate_fully_and_start_at(start, now)?;
         self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
+        self.as_follower.flushed_in.store(-1, Ordering::Relaxed);
         Ok(())
     }
 
@@ -520,7 +524,12 @@ fn append_spare(log: &Log, undelivered: Undelivered, epoch: LeaderEpoch, now: Ti
 
 /// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
 fn is_unflushed_copy(held: &Held) -> bool {
-    held.is_being_added || (!held.is_in_isr && held.log.has_unflushed_copy())
+    held.is_being_added || (!held.is_in_isr && (held.log.has_unflushed_copy() || replaces_deleted_records(&held.log)))
+}
+
+/// Whether records are deleted from this log because later ones replace them.
+fn replaces_deleted_records(log: &Log) -> bool {
+    **log.topic() == *SHARE_GROUP_STATE
 }
 
 /// Applies `flush.messages`. The next fetch tells the leader that this replica has the records, so it must wait for that.

@@ -461,7 +461,7 @@ impl Hosting {
         let target = target.filter(|target| known.directory_of(self.node_id) == Some(*target));
         let is_ahead = || {
             let partition = self.replicas.get(topic.id, known.index);
-            partition.is_some_and(|partition| partition.is_ahead_in(known.leader_epoch))
+            partition.is_some_and(|partition| partition.is_ahead_of(known.leader))
         };
         let own = hosted.map(|hosted| OwnLog {
             is_ahead: is_ahead(),

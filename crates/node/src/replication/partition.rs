@@ -220,7 +220,7 @@ impl Partition {
     pub fn follow_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
         let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
-        let is_last_in_sync = known.isr.len() == 1 && known.replicas.len() > 1;
+        let is_last_in_sync = known.isr.len() == 1;
         if is_elected && is_last_in_sync {
             self.take_back_spares(known.leader_epoch);
         }
@@ -251,7 +251,7 @@ impl Partition {
         }
         // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
         // replica that is alone in the ISR after a restart.
-        if held.is_in_isr && !was_in_isr && !is_last_in_sync && !self.is_ahead_in(known.leader_epoch) {
+        if held.is_in_isr && !was_in_isr && !is_last_in_sync && !self.is_ahead_of(known.leader) {
             held.log.drop_spares();
         }
         // Only other replicas could remove their records because of a wrong log dir.

@@ -302,7 +302,7 @@ fn returning(folder: &Scratch, is_compacted: bool) -> Partition {
 fn returning_in(topic: &str, folder: &Scratch, is_compacted: bool) -> Partition {
     let mut settings = LogSettings::default();
     settings.batches.compacted = is_compacted;
-    let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+    let place = LogLocation::alone(folder.path().join("t-0"), topic, 0, Uuid::ONE);
     let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
     log.append_as_follower(&record_at(0), 0, 0).unwrap();
     let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
@@ -331,6 +331,25 @@ fn the_snapshots_of_share_groups_are_flushed_before_the_records_that_they_replac
         }
         let log = partition.log();
         assert_eq!((log.log_start(), log.recovery_point()), (1, flushed), "{topic}");
+    }
+}
+
+#[test]
+fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_joins() {
+    for (topic, is_flushed) in [(SHARE_GROUP_STATE, true), ("t", false)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning_in(topic, &folder, false);
+        for start in [5, 9] {
+            partition.start_over(1, start, 0).unwrap();
+            let fetched = Fetched {
+                records: record_at(start),
+                high_watermark: start + 1,
+                log_start: start,
+                follows_hole: false,
+            };
+            partition.append_fetched(1, &fetched, 0).unwrap();
+            assert_eq!(partition.log().recovery_point() > start, is_flushed, "{topic}");
+        }
     }
 }
 
@@ -445,6 +464,31 @@ fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
         log_start: 0,
     };
     assert_eq!(partition.answer_comparison(1, empty, 0).unwrap().end, 1);
+}
+
+#[test]
+fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() {
+    for replicas in [vec![OWN, LEADER], vec![OWN]] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, false);
+        partition.log().truncate_fully_to_copy(0, 0).unwrap();
+        let empty = Diverging {
+            epoch: -1,
+            end: 0,
+            log_start: 0,
+        };
+        partition.answer_comparison(1, empty, 0).unwrap();
+        let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
+            leader,
+            leader_epoch,
+            ..metadata::Partition::new(0, replicas.clone(), vec![Uuid::ONE; replicas.len()], isr.to_vec())
+        };
+        if replicas.contains(&LEADER) {
+            partition.follow_metadata(&with(LEADER, 2, &replicas));
+        }
+        partition.follow_metadata(&with(OWN, 3, &[OWN]));
+        assert_eq!(partition.log().end_offset(), 1, "{replicas:?}");
+    }
 }
 
 #[test]
