@@ -363,7 +363,7 @@ impl Controller {
     }
 }
 
-/// What these records set the cluster's min.insync.replicas to; `None` if they leave it alone.
+/// The cluster's new min.insync.replicas; `None` if these records do not change it, `Some(None)` if they remove it.
 fn new_default_min_isr(records: &[MetadataRecord]) -> Option<Option<&str>> {
     records.iter().find_map(|record| match record {
         MetadataRecord::Config(config) if config.name == MIN_ISR && config.resource_name.is_empty() => {
