@@ -258,9 +258,10 @@ impl Leader {
         })
     }
 
-    /// Call this if this broker has also led the previous leader epoch. The hole in its log is still there.
-    pub(crate) fn keep_floor_of(&mut self, previous: &mut Leader) {
-        self.floors = previous.floors.take();
+    /// Keeps the floors if this broker has also led the previous leader epoch. The hole in its log is still there.
+    pub(crate) fn with_floors_of(self, previous: Option<Leader>) -> Leader {
+        let floors = previous.and_then(|previous| previous.floors);
+        Leader { floors, ..self }
     }
 
     /// Whether a follower may fetch from this offset now.

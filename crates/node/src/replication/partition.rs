@@ -27,7 +27,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, Pa
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
 pub use ottla_disk::log::Appended;
-use ottla_disk::log::{How, Log, LogSettings, Proof, ReadError, TimedOffset};
+use ottla_disk::log::{How, Log, LogSettings, LogSlice, Proof, ReadError, TimedOffset};
 use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_schema::writer::Records;
 use std::sync::Arc;
@@ -276,11 +276,8 @@ impl Partition {
                 } else {
                     held.log.high_watermark()
                 };
-                let mut leader = Leader::begin(self.brokers.own, known, begins, now);
-                if let Some(previous) = previous {
-                    leader.keep_floor_of(&mut previous.lock());
-                }
-                Some(Mutex::new(leader))
+                let leader = Leader::begin(self.brokers.own, known, begins, now);
+                Some(Mutex::new(leader.with_floors_of(previous.map(Mutex::into_inner))))
             }
         };
         if let Some(leader) = &held.leader {
@@ -549,15 +546,7 @@ impl Partition {
             answer.last_stable_offset = Fetched::FOLLOWS_HOLE;
         }
         if reading.upto == Upto::LastStableOffset {
-            // A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop
-            // them.
-            let aborted = log.aborted_in(&slice, wanted.offset);
-            let aborted = aborted.map_err(|error| self.read_failed(error.into(), wanted.offset))?;
-            let told = aborted.into_iter().map(|transaction| AbortedTransaction {
-                producer_id: transaction.producer_id,
-                first_offset: transaction.first_offset,
-            });
-            answer.aborted_transactions = Some(told.collect());
+            answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);
         }
         let is_held_back = follower_id.is_some_and(|id| self.is_held_back(id));
         let range = slice.range.filter(|_| !is_held_back);
@@ -571,6 +560,17 @@ impl Partition {
         }
         answer.records = Some(Records::Files(range.into_iter().collect()));
         Ok(answer)
+    }
+
+    /// A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop them.
+    fn aborted_in(&self, log: &Log, slice: &LogSlice, from: Offset) -> Result<Vec<AbortedTransaction>, ErrorCode> {
+        let aborted = log.aborted_in(slice, from);
+        let aborted = aborted.map_err(|error| self.read_failed(error.into(), from))?;
+        let told = aborted.into_iter().map(|transaction| AbortedTransaction {
+            producer_id: transaction.producer_id,
+            first_offset: transaction.first_offset,
+        });
+        Ok(told.collect())
     }
 
     /// Whether a reader may read beyond the segment that holds this offset.
