@@ -37,6 +37,9 @@ pub const ALL: &[Story] = &[
     story("topic-appears-between-batches", ALONE, |stage| {
         Box::pin(topic_appears_between_batches(stage))
     }),
+    story("first-batch-is-cut-off", CLUSTER, |stage| {
+        Box::pin(first_batch_is_cut_off(stage))
+    }),
     story("follower-returns-between-batches", CLUSTER, |stage| {
         Box::pin(follower_returns_between_batches(stage))
     }),
@@ -865,6 +868,22 @@ async fn follower_returns_between_batches(stage: &Stage) {
     [2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
     expect_same_refusal(stage, &mut client, 0, ErrorCode::NotEnoughReplicas).await;
+}
+
+/// A producer's first batch is appended by a leader that is just being replaced. The next one arrives when that leads again.
+async fn first_batch_is_cut_off(stage: &Stage) {
+    let mut client = Client::new("pipelined", NUMBERS.name);
+    stage.let_lead(1).await;
+    [2, 3].into_iter().for_each(|follower| net::cut(1, follower));
+    let sending = async {
+        let code = send_numbered(&mut client, 0).await;
+        net::mend_all();
+        code
+    };
+    let (code, ()) = tokio::join!(sending, stage.let_lead(2));
+    assert_eq!(code, Some(ErrorCode::NotLeaderOrFollower));
+    stage.let_lead(1).await;
+    expect_same_refusal(stage, &mut client, 0, ErrorCode::NotLeaderOrFollower).await;
 }
 
 /// A producer's first batch arrives before the broker leads, and the next one afterwards.

@@ -30,6 +30,7 @@ use compact_str::CompactString;
 use ottla_base::blocking::Attempt;
 use ottla_base::clock::milliseconds;
 use ottla_base::protocol::topics;
+use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate;
 use ottla_base::record::validate::{Accepted, Rejection};
 use ottla_base::system::{Instant, spawn_blocking};
@@ -120,13 +121,13 @@ pub async fn handle(
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     if is_numbered || size(&response) > MOST_LATER {
         // Boxed, so that the futures of other requests stay small.
-        Box::pin(wait_for_followers(to_commit, deadline, &mut response)).await;
+        Box::pin(wait_for_followers(&cx.peer, to_commit, deadline, &mut response)).await;
         name_leaders(metadata, &cx.peer, version, &metadata.image(), &mut response);
         return Reply::Send(response);
     }
     let (metadata, peer, prefix) = (metadata.clone(), cx.peer.clone(), cx.prefix);
     Reply::Later(Box::pin(async move {
-        wait_for_followers(to_commit, deadline, &mut response).await;
+        wait_for_followers(&peer, to_commit, deadline, &mut response).await;
         name_leaders(&metadata, &peer, version, &metadata.image(), &mut response);
         response.throttle_time_ms = response.throttle_time_ms.max(peer.muted_ms());
         encoded(&response, prefix)
@@ -272,18 +273,19 @@ async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut P
 
 /// Waits until all in-sync replicas have these batches, and adds errors to the response. The batches are in the log
 /// already, so the order of waiting does not matter.
-async fn wait_for_followers(to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
-    for ToCommit {
-        partition,
-        uncommitted,
-        place,
-    } in to_commit
-    {
-        let committed = timeout_at(deadline, partition.committed(uncommitted)).await;
+async fn wait_for_followers(peer: &Peer, to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
+    for batch in to_commit {
+        let committed = timeout_at(deadline, batch.partition.committed(batch.uncommitted)).await;
         let Err(error) = committed.unwrap_or(Err(ErrorCode::RequestTimedOut)) else {
             continue;
         };
-        if let Some(answer) = answer_at(response, place).filter(|answer| answer.error_code == 0) {
+        // The batch may be cut off, and this broker may lead again when the producer's next one is read.
+        if let Some((topic, header)) = response.responses.get(batch.place.0).zip(batch.header)
+            && let Some(numbered) = Numbered::new((&topic.name, topic.topic_id), batch.partition.index, &header)
+        {
+            peer.refused_batches.note(&numbered, error);
+        }
+        if let Some(answer) = answer_at(response, batch.place).filter(|answer| answer.error_code == 0) {
             // The offsets stay in the response, because the records may still be committed later.
             answer.error_code = error.code();
         }
@@ -308,6 +310,8 @@ struct ToAppend {
 struct ToCommit {
     partition: Arc<Partition>,
     uncommitted: Uncommitted,
+    /// Only if the batch has sequence numbers.
+    header: Option<BatchHeader>,
     place: PositionInRequest,
 }
 
@@ -457,8 +461,8 @@ impl Appender<'_> {
             partition.append(records, self.acks == ALL, proof, now)
         };
         match attempt {
-            Ok(Attempt::Done(appended)) => self.note(&partition, records.len(), place, Ok(appended)),
-            Err(rejection) => self.note(&partition, records.len(), place, Err(rejection)),
+            Ok(Attempt::Done(appended)) => self.note(&partition, records, place, Ok(appended)),
+            Err(rejection) => self.note(&partition, records, place, Err(rejection)),
             Ok(Attempt::TakesLong) => {
                 self.to_append.push(ToAppend {
                     partition,
@@ -483,15 +487,15 @@ impl Appender<'_> {
             partition.append_validated(accepted, self.acks == ALL, large.proof, now)
         };
         let appended = accepted.and_then(append);
-        self.note(&large.partition, large.records.len(), large.place, appended)
+        self.note(&large.partition, &large.records, large.place, appended)
     }
 
-    /// Updates the metrics for a batch of `size` bytes, and remembers whether the response has to wait for a flush or
+    /// Updates the metrics for a batch, and remembers whether the response has to wait for a flush or
     /// for followers.
     fn note(
         &mut self,
         partition: &Arc<Partition>,
-        size: usize,
+        records: &[u8],
         place: PositionInRequest,
         appended: Result<(Appended, Option<Uncommitted>), Rejection>,
     ) -> Result<Appended, Refusal> {
@@ -502,7 +506,7 @@ impl Appender<'_> {
         })?;
         // An idempotent producer has sent this batch before. It gets the offsets of that time, and nothing was written.
         if !appended.duplicate {
-            partition.traffic.bytes_in.add(size as u64);
+            partition.traffic.bytes_in.add(records.len() as u64);
             let messages = appended.last_offset - appended.first_offset + 1;
             partition.traffic.messages_in.add(messages.max(0) as u64);
         }
@@ -512,6 +516,7 @@ impl Appender<'_> {
             self.to_commit.push(ToCommit {
                 partition,
                 uncommitted,
+                header: appended.is_numbered.then(|| BatchHeader::parse(records)).flatten(),
                 place,
             });
         }

@@ -10,7 +10,7 @@
 use ottla_base::locks::Mutex;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
+use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_schema::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_schema::wire::LONGEST_TOPIC;
 use ottla_schema::writer::Records;
@@ -45,11 +45,18 @@ impl Numbered {
         let Some(Records::Bytes(records)) = &data.records else {
             return None;
         };
-        let header = BatchHeader::parse(records).filter(BatchHeader::has_producer_id)?;
+        Numbered::new((&topic.name, topic.topic_id), data.index, &BatchHeader::parse(records)?)
+    }
+
+    /// Like `of`, for a batch whose request is gone. The name counts only without a topic id.
+    pub fn new((name, topic_id): (&str, Uuid), index: PartitionId, header: &BatchHeader) -> Option<Numbered> {
+        if !header.has_producer_id() {
+            return None;
+        }
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         // A longer name belongs to no topic, and would be hashed again for each partition of the request.
-        let name = Some(&topic.name).filter(|name| name.len() <= LONGEST_TOPIC);
-        let identity = (name, topic.topic_id, data.index, producer_id, epoch);
+        let name = Some(name).filter(|name| topic_id == Uuid::ZERO && name.len() <= LONGEST_TOPIC);
+        let identity = (name, topic_id, index, producer_id, epoch);
         Some(Numbered {
             key: BuildHasherDefault::<DefaultHasher>::default().hash_one(identity),
             producer_id,
@@ -91,7 +98,7 @@ impl RefusedBatches {
         self.has_any.load(Ordering::Relaxed) && holds(Rule::RefuseLaterBatches)
     }
 
-    /// Call this if a batch is refused, also because of `error_for`.
+    /// Call this if a batch gets an error, also from `error_for` or after its append.
     pub fn note(&self, batch: &Numbered, error: ErrorCode) {
         if !PASSING.contains(&error) {
             return;
