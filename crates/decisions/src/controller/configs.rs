@@ -311,12 +311,16 @@ impl Controller {
             return;
         }
         let (mut clear, mut names) = (Vec::new(), BTreeSet::new());
+        let mut unchanged = BTreeSet::new();
         let new_default = new_default_min_isr(records);
         for record in records.iter() {
             if let MetadataRecord::Config(config) = record
                 && config.name == MIN_ISR
-                && !self.keeps_min_isr(config, new_default)
             {
+                if self.keeps_min_isr(config, new_default) {
+                    unchanged.insert(config.resource_name.clone());
+                    continue;
+                }
                 let is_topic = config.resource_type == ResourceKind::Topic.code();
                 // An empty name clears them for all topics.
                 let topic_name = if is_topic {
@@ -332,7 +336,8 @@ impl Controller {
         if names.contains("") {
             // A new default does not concern the topics that have their own value.
             let keeps_own = |topic: &Topic| {
-                !names.contains(&topic.name) && self.image().topic_value(&topic.name, MIN_ISR).is_some()
+                let has_own = self.image().topic_value(&topic.name, MIN_ISR).is_some();
+                unchanged.contains(&topic.name) || (has_own && !names.contains(&topic.name))
             };
             records.extend(
                 self.image()
@@ -504,22 +509,26 @@ mod tests {
     }
 
     #[test]
-    fn eligible_replicas_are_cleared_if_one_request_removes_the_topics_value_and_lowers_the_default() {
-        let mut world = World::with_brokers(2);
-        let topic = world.topic("a", 1, 2);
-        for (kind, name) in [(4, ""), (2, "a")] {
-            assert_eq!(alter(&mut world, kind, name, &[(MIN_ISR, 0, Some("2"))]).0, 0);
+    fn a_request_that_lowers_the_default_and_changes_the_topics_own_value_is_judged_as_a_whole() {
+        for (has_own, change, stays) in [
+            (true, (MIN_ISR, 1, None), false),
+            (false, (MIN_ISR, 0, Some("2")), true),
+        ] {
+            let mut world = World::with_brokers(2);
+            let topic = world.topic("a", 1, 2);
+            assert_eq!(alter(&mut world, 4, "", &[(MIN_ISR, 0, Some("2"))]).0, 0);
+            if has_own {
+                assert_eq!(alter(&mut world, 2, "a", &[(MIN_ISR, 0, Some("2"))]).0, 0);
+            }
+            world.fence(1);
+            let request = IncrementalAlterConfigsRequest {
+                resources: vec![resource(2, "a", &[change]), resource(4, "", &[(MIN_ISR, 0, Some("1"))])],
+                validate_only: false,
+            };
+            world.run(|controller, _| controller.incremental_alter_configs(&Caller::any(1), &request));
+            let eligible = &world.image().partition(topic, 0).unwrap().eligible_leaders;
+            assert_eq!(eligible.contains(&1), stays);
         }
-        world.fence(1);
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![
-                resource(2, "a", &[(MIN_ISR, 1, None)]),
-                resource(4, "", &[(MIN_ISR, 0, Some("1"))]),
-            ],
-            validate_only: false,
-        };
-        world.run(|controller, _| controller.incremental_alter_configs(&Caller::any(1), &request));
-        assert!(world.image().partition(topic, 0).unwrap().eligible_leaders.is_empty());
     }
 
     #[test]
