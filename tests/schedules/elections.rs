@@ -182,7 +182,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
         records: bytes_of(answer.records.as_ref()),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
-        follows_hole: false,
+        hole: None,
     };
     let _ = own.append_fetched(epoch, &fetched, NOW);
 }

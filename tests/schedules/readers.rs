@@ -114,7 +114,7 @@ fn append(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {
         records: transaction(number, epoch),
         high_watermark,
         log_start: 0,
-        follows_hole: false,
+        hole: None,
     };
     partition
         .append_fetched(epoch, &fetched, NOW)

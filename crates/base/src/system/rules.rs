@@ -79,7 +79,7 @@ pub enum Rule {
     ProveOutcomes,
     /// In a comparison of logs, a follower with a hole names the end of its log if that continues the log of the leader.
     NameEndBehindHole,
-    /// A leader tells its followers if a gap may come from a missing segment and not from compaction.
+    /// A leader tells its followers if a gap comes from a missing segment and not from compaction.
     FlagHoles,
     /// An only replica flushes the epoch of a share group before its states are reset.
     FlushShareEpoch,

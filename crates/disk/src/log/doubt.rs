@@ -24,14 +24,6 @@ impl Log {
         self.has_lost_records.load(Ordering::Acquire)
     }
 
-    /// Whether a segment may be missing between `offset` and the next batch, which begins at `next`. In a compacted log, nothing else tells
-    /// such a hole from a normal gap.
-    pub fn may_lack_segment(&self, offset: Offset, next: Offset) -> bool {
-        self.has_lost_records()
-            && self.first_lost().is_some_and(|lost| lost < next)
-            && offset < self.segment_start(next)
-    }
-
     /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed records.
     /// Known only for compacted logs.
     pub fn power_failed_at(&self) -> Option<Timestamp> {
@@ -84,7 +76,8 @@ impl Log {
     /// Call this when the log leads or follows. It need not be compared with the other replicas any more.
     fn accept_end(&self) {
         self.is_end_unproven.store(false, Ordering::Relaxed);
-        if self.missing_until.swap(0, Ordering::Relaxed) > 0 {
+        // A leader with a hole needs the file again if it is restarted before a follower has taken over.
+        if self.missing_until.swap(0, Ordering::Relaxed) > 0 && self.doubtful_from().is_none() {
             // If the file stays, the logs are only compared once more.
             let _ = replace::remove_if_there(&self.folder.named(folder::MISSING_UNTIL));
         }
@@ -242,7 +235,10 @@ impl Log {
     /// Marks the log as complete again, because the doubtful records were truncated.
     pub(crate) fn trust_all(&self) -> io::Result<()> {
         if self.doubtful_from().is_some() {
-            replace::remove_if_there(&self.folder.named(folder::DOUBTFUL))?;
+            for name in [folder::MISSING_SEGMENTS, folder::MISSING_UNTIL, folder::DOUBTFUL] {
+                replace::remove_if_there(&self.folder.named(name))?;
+            }
+            self.missing_segments.lock().clear();
             // If a power failure brought the file back, the replica would disown all records that it has got since.
             may_take_long(|| replace::sync_folder(&self.path()))?;
             self.doubtful.store(i64::MAX, Ordering::Release);

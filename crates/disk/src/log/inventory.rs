@@ -164,6 +164,7 @@ impl Inventory {
             self.has_txn_checksums = true;
         } else if name != folder::METADATA
             && name != folder::DOUBTFUL
+            && name != folder::MISSING_SEGMENTS
             && name != folder::START
             && name != "quorum-state"
             && !is_raft_snapshot(&name)

@@ -30,7 +30,7 @@ use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, partition_metadata};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -128,6 +128,7 @@ impl Log {
             untrusted_lists: Vec::new(),
             doubtful: None,
             missing_until: 0,
+            missing_segments: BTreeSet::new(),
             may_have_holes: false,
             epochs_are_new: false,
             flushed_to: how.recovery_point,
@@ -154,7 +155,7 @@ impl Log {
         let beginning = opening.begin(inventory)?;
         let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();
         let (report, missing_until) = (opening.report, opening.missing_until);
-        let has_segment_list = opening.has_segment_list;
+        let (has_segment_list, missing_segments) = (opening.has_segment_list, opening.missing_segments);
         let log = Log::begin(place, folder, beginning);
         log.has_segment_list.store(has_segment_list, Ordering::Release);
         // Only transaction coordinators ask for this, and their logs are compacted.
@@ -167,6 +168,7 @@ impl Log {
         log.writer().spares.files = spares;
         log.has_lost_records.store(has_lost_records, Ordering::Release);
         log.missing_until.store(missing_until, Ordering::Relaxed);
+        *log.missing_segments.lock() = missing_segments;
         log.is_end_unproven
             .store(how.lost_power() || missing_until > 0, Ordering::Relaxed);
         Ok((log, report))
@@ -186,6 +188,8 @@ struct Opening<'a> {
     doubtful: Option<Offset>,
     /// See `Log::missing_until`.
     missing_until: Offset,
+    /// See `Log::missing_between`.
+    missing_segments: BTreeSet<Offset>,
     /// Whether the log is doubtful for another reason than a missing topic id.
     may_have_holes: bool,
     /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
@@ -267,7 +271,8 @@ impl Opening<'_> {
     fn doubts_checkpoint(&self, first_epoch: Option<Offset>) -> bool {
         let (how, claimed) = (&self.how, self.how.log_start);
         if how.is_own && how.replicated {
-            first_epoch != Some(claimed)
+            // A later epoch comes from a later deletion, except in the copy of a compacted log.
+            first_epoch.is_none_or(|start| start < claimed || (start > claimed && self.was_compacted()))
         } else {
             (how.is_own || how.extent_at_stop.is_some()) && first_epoch.is_some_and(|start| start < claimed)
         }
@@ -421,6 +426,7 @@ impl Opening<'_> {
             // A power failure has lost the file, or Kafka has moved the start.
             start::keep(self.folder, on_purpose)?;
         }
+        self.note_shortened_segments(&segments)?;
         self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);

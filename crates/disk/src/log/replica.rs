@@ -28,6 +28,7 @@ use ottla_base::system::crash_point;
 use ottla_base::types::{
     ErrorCode, LeaderEpoch, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid,
 };
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -144,6 +145,8 @@ pub struct Log {
     pub(super) is_end_unproven: AtomicBool,
     /// See `missing_until`; 0 if no record is known to be missing.
     pub(super) missing_until: AtomicI64,
+    /// See `missing_between`.
+    pub(super) missing_segments: Mutex<BTreeSet<Offset>>,
     /// See `set_follower`.
     pub(super) is_follower: AtomicBool,
     /// See `power_failed_at`.
@@ -313,6 +316,7 @@ impl Log {
             may_lack_markers: AtomicBool::new(from.may_lack_markers),
             is_end_unproven: AtomicBool::new(false),
             missing_until: AtomicI64::new(0),
+            missing_segments: Mutex::default(),
             is_follower: AtomicBool::new(false),
             power_failed_at: AtomicI64::new(NO_TIMESTAMP),
             has_lost_records: AtomicBool::new(false),

@@ -7,7 +7,7 @@
 //! The file is never removed, only emptied. So it also tells that a log may have gaps, whatever `cleanup.policy` says today.
 
 use crate::log::replica::{Log, Writer};
-use crate::storage::folder::{Folder, SEGMENTS};
+use crate::storage::folder::{Folder, MISSING_SEGMENTS, SEGMENTS};
 use crate::storage::replace::{overwrite, read_if_small, rename_if_there, replace, sync_folder};
 use crate::storage::segment::Segment;
 use ottla_base::blocking::may_take_long;
@@ -15,9 +15,10 @@ use ottla_base::locks::atomic::Ordering;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::types::Offset;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Enough for more than a million segments.
@@ -64,7 +65,36 @@ pub(super) fn write(folder: &Folder, list: &SegmentList) -> io::Result<()> {
     replace(&folder.named(SEGMENTS), text.as_bytes(), true)
 }
 
+/// The segments that an earlier start has missed. The list does not name them any more.
+pub(super) fn read_missing(folder: &Folder) -> io::Result<BTreeSet<Offset>> {
+    let bytes = read_if_small(&folder.named(MISSING_SEGMENTS), MAX_BYTES)?.unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.lines().filter_map(|base| base.parse().ok()).collect())
+}
+
+pub(super) fn write_missing(folder: &Folder, missing: &BTreeSet<Offset>) -> io::Result<()> {
+    let text = String::from_iter(missing.iter().map(|base| format!("{base}\n")));
+    replace(&folder.named(MISSING_SEGMENTS), text.as_bytes(), true)
+}
+
 impl Log {
+    /// The offsets of lost segments, or of their lost ends, between `offset` and the next batch, which begins at `next`. All other
+    /// gaps come from compaction.
+    pub fn missing_between(&self, offset: Offset, next: Offset) -> Option<Range<Offset>> {
+        if next <= offset || !self.has_lost_records() {
+            return None;
+        }
+        let segments = self.segments();
+        let end_of = |base: Offset| {
+            let later = segments.get(segments.partition_point(|segment| segment.base_offset <= base));
+            later.map_or(next, |later| later.base_offset.min(next))
+        };
+        let missing = self.missing_segments.lock();
+        let mut holes = missing.range(..next).map(|base| *base..end_of(*base));
+        let first = holes.find(|hole| hole.end > offset)?;
+        Some(first.start..holes.next_back().map_or(first.end, |last| last.end))
+    }
+
     /// Whether compaction may have left gaps in this log, here or on the replica from which it was copied.
     pub(super) fn was_compacted(&self) -> bool {
         self.settings().batches.compacted || self.has_list() || self.cleaned_to().is_some()

@@ -104,8 +104,8 @@ struct Bookmark {
 pub enum Undelivered {
     /// Everything below this offset, unless compaction has removed it.
     Below(Offset),
-    /// Everything below this offset, because the leader may lack a segment.
-    Segment(Offset),
+    /// The segments of a compacted log that it has lost, from the first offset up to the second.
+    Segments(Offset, Offset),
     /// The batch with this base offset, whose checksum is wrong.
     Batch(Offset),
     /// Batches whose headers cannot be read.
@@ -119,6 +119,8 @@ enum Wanted {
     UntilDamage,
     /// All intact batches below this offset.
     Below(Offset),
+    /// All intact batches from the first offset up to the second, except for transactions whose marker the spares do not have.
+    Between(Offset, Offset),
     /// Only the batch with this base offset.
     Batch(Offset),
     /// Only the next batch. If it begins a transaction, the spares must have its marker, too.
@@ -128,7 +130,7 @@ enum Wanted {
 impl Wanted {
     /// The first offset to look for, if the log ends at `end`.
     fn start(self, end: Offset) -> Offset {
-        if let Wanted::Batch(base) = self {
+        if let Wanted::Batch(base) | Wanted::Between(base, _) = self {
             base.max(end)
         } else {
             end
@@ -141,7 +143,7 @@ impl Wanted {
         header.base_offset >= end
             && match self {
                 Wanted::UntilDamage => header.base_offset == end,
-                Wanted::Below(until) => header.next_offset() <= until,
+                Wanted::Below(until) | Wanted::Between(_, until) => header.next_offset() <= until,
                 Wanted::Batch(base) => header.base_offset == base,
                 Wanted::Next => header.base_offset == end || !next.follows_damage,
             }
@@ -240,7 +242,8 @@ impl Log {
         // In a compacted log, a spare may have deleted records, and aborted ones whose marker the leader has removed. So as little
         // as possible is taken.
         let wanted = match undelivered {
-            Undelivered::Below(next) | Undelivered::Segment(next) => Wanted::Below(next),
+            Undelivered::Below(next) => Wanted::Below(next),
+            Undelivered::Segments(from, until) => Wanted::Between(from, until),
             _ if !self.was_compacted() => Wanted::UntilDamage,
             Undelivered::Batch(base) => Wanted::Batch(base),
             Undelivered::Unknown => Wanted::Next,
@@ -249,7 +252,7 @@ impl Log {
         files.retain(|offsets| offsets.end > wanted.start(end));
         // Compaction may have removed the last batches of a spare, so the next one is tried, too.
         let mut reach = match wanted {
-            Wanted::Below(next) => next - 1,
+            Wanted::Below(until) | Wanted::Between(_, until) => until - 1,
             _ => wanted.start(end),
         };
         for file in files.iter().take_while(|_| self.end_offset() == end) {
@@ -395,16 +398,11 @@ impl Log {
     /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
     fn append_from(&self, offsets: &Range<Offset>, position: u64, wanted: Wanted, epoch: LeaderEpoch, now: Timestamp) {
         let [path, aborted] = self.spare_paths(offsets);
-        // The leader may have removed the markers of these transactions.
-        let needs_markers = match wanted {
-            Wanted::Below(until) => until < Offset::MAX && self.was_compacted(),
-            other => other == Wanted::Next,
-        };
         let append = || -> io::Result<()> {
             crash_point::before_opening()?;
             let file = File::open(&path)?;
-            // Only this mode passes over damage.
-            let aborted = if let Wanted::Below(until) = wanted {
+            // Only these modes pass over damage.
+            let aborted = if let Wanted::Below(until) | Wanted::Between(_, until) = wanted {
                 Vec::from_iter(read_aborted(&aborted).into_iter().filter(|txn| txn.last_offset < until))
             } else {
                 Vec::new()
@@ -420,11 +418,12 @@ impl Log {
                 if !wanted.includes(&next, end) {
                     return self.restore_aborts(&aborted, next.header.base_offset, now);
                 }
-                if needs_markers && self.begins_transaction(&next.header) {
+                // The leader may have removed the marker.
+                if matches!(wanted, Wanted::Next | Wanted::Between(..)) && self.begins_transaction(&next.header) {
                     match self.find_marker(&next.header, (offsets, scan.position()), epoch)? {
                         Some(marker) => drop(self.writer().spares.markers.insert(marker.header.base_offset, marker)),
                         None if wanted == Wanted::Next => return Ok(()),
-                        None => {}
+                        None => continue,
                     }
                 }
                 if next.follows_damage {

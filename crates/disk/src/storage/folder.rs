@@ -22,8 +22,10 @@ pub const METADATA: &str = "partition.metadata";
 /// Not a file of Kafka: the first offset from which records of this replica are missing or damaged, until they are
 /// copied again.
 pub(crate) const DOUBTFUL: &str = ".ottla_doubtful";
-/// The offset after the last record that this replica is known to have lost, until it leads or follows again.
+/// The offset after the last record that this replica is known to have lost, until it follows again or leads without a hole.
 pub(crate) const MISSING_UNTIL: &str = ".ottla_missing_until";
+/// The offsets from which a doubtful compacted log has lost a segment, or the rest of one.
+pub(crate) const MISSING_SEGMENTS: &str = ".ottla_missing_segments";
 /// An empty file that exists while open transactions must be checked, because their markers may have been lost.
 pub(crate) const UNCHECKED: &str = ".ottla_unchecked";
 /// The time of the last start after a power failure.

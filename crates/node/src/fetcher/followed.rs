@@ -262,7 +262,7 @@ impl Followed {
                 },
                 high_watermark: answer.high_watermark,
                 log_start: answer.log_start_offset,
-                follows_hole: answer.last_stable_offset == Fetched::FOLLOWS_HOLE,
+                hole: answer.aborted_transactions.as_deref().and_then(Fetched::decode_hole),
             }),
             ErrorCode::NotLeaderOrFollower if diverging.end >= 0 => Meaning::Compare(diverging, answer.high_watermark),
             ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut => Meaning::CopyAgain,
@@ -380,7 +380,7 @@ mod tests {
             records: records.clone(),
             high_watermark: 8,
             log_start: 2,
-            follows_hole: false,
+            hole: None,
         };
         let answer = PartitionData {
             high_watermark: 8,

@@ -98,7 +98,8 @@ impl Comparison {
         let last_epoch = log.epoch_at(end - 1).filter(|_| end > log.log_start());
         // A log that was created in the place of a lost one does not know how long that was.
         let has_lost_all = log.doubtful_from().is_some() && log.end_offset() == 0;
-        let missing_until = log.missing_until().or(has_lost_all.then_some(Offset::MAX));
+        let missing_until = log.missing_until().filter(|until| *until > start);
+        let missing_until = missing_until.or(has_lost_all.then_some(Offset::MAX));
         let is_suspect = log.doubtful_from().is_some() || missing_until.is_some();
         Comparison {
             leader_epoch,
@@ -235,6 +236,7 @@ impl Comparison {
         let hole_end = self.missing_until.map(|until| until.min(self.end));
         let mut floors = Vec::from_iter(self.best().map(|(id, offset)| Floor {
             offset,
+            hole_end: hole_end.unwrap_or(self.end),
             exempt: Vec::new(),
             awaited: Vec::from_iter((offset > hole && hole_end.is_some()).then_some(id)),
         }));
@@ -248,6 +250,7 @@ impl Comparison {
             floors.retain(|best| best.offset > hole);
             floors.push(Floor {
                 offset,
+                hole_end: offset,
                 exempt: damaged.clone(),
                 awaited: damaged,
             });
@@ -273,7 +276,7 @@ impl Comparison {
 }
 
 impl Partition {
-    /// Call this when this replica is elected as the only one in sync. It may be in the middle of a copy.
+    /// Call this when this replica is elected without having been in sync. It may be in the middle of a copy.
     pub(super) fn take_back_spares(&self, leader_epoch: LeaderEpoch) {
         let log = {
             let mut held = self.held.write();
@@ -561,6 +564,7 @@ impl Partition {
 
     /// Call this after a fetch below the floor was refused.
     pub(super) fn lower_floor(&self, held: &Held, leader: &mut Leader) {
+        leader.forget_holes_below(held.log.doubtful_from().unwrap_or(Offset::MAX));
         let waits = !held.log.settings().unclean_leader_election && self.brokers.can_report_log_dirs();
         let may_return = |id| waits && self.brokers.is_registered(id);
         if let Some(awaited) = leader.lower_floor(self.brokers.longest_lag_ms(), self.brokers.now(), may_return) {

@@ -15,6 +15,8 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
+use ottla_schema::fetch_response::AbortedTransaction;
+use std::ops::Range;
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 use tracing::warn;
 
@@ -98,21 +100,31 @@ pub struct Fetched {
     pub records: Bytes,
     pub high_watermark: Offset,
     pub log_start: Offset,
-    /// Whether the leader may lack a segment before these records.
-    pub follows_hole: bool,
+    /// The offsets of segments that a compacted leader has lost before these records.
+    pub hole: Option<Range<Offset>>,
 }
 
 impl Fetched {
-    /// A leader sends this in place of the last stable offset to set `follows_hole`. Kafka's followers ignore that field.
-    pub(crate) const FOLLOWS_HOLE: Offset = -2;
+    /// Puts `hole` into the list of aborted transactions, which followers do not get otherwise. Kafka's ignore it.
+    pub(super) fn encode_hole(hole: Range<Offset>) -> Vec<AbortedTransaction> {
+        vec![AbortedTransaction {
+            first_offset: hole.start,
+            producer_id: as_negative(hole.end),
+        }]
+    }
+
+    /// The reverse of `encode_hole`.
+    pub(crate) fn decode_hole(sent: &[AbortedTransaction]) -> Option<Range<Offset>> {
+        let sent = sent.first()?;
+        Some(sent.first_offset..from_negative(sent.producer_id)?)
+    }
 
     /// The records that the leader may have lost between `end` and the first batch.
     fn hole_after(&self, end: Offset) -> Option<Undelivered> {
         let next = self.gap_after(end).filter(|_| self.may_have_holes())?;
-        Some(if self.follows_hole {
-            Undelivered::Segment(next)
-        } else {
-            Undelivered::Below(next)
+        Some(match &self.hole {
+            Some(hole) => Undelivered::Segments(hole.start, hole.end.min(next)),
+            None => Undelivered::Below(next),
         })
     }
 

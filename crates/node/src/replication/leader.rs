@@ -53,6 +53,8 @@ const STUCK_AFTER: u32 = 3;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Floor {
     pub offset: Offset,
+    /// The offset after the last record that may be missing.
+    pub hole_end: Offset,
     /// Followers that may fetch below the offset, because they copy their own damage again and have spares for the hole.
     pub exempt: Vec<NodeId>,
     /// Followers that may have records which are known to be missing. The floor stays while they are away.
@@ -231,6 +233,11 @@ impl Leader {
             has_warned: false,
             heard: now,
         });
+    }
+
+    /// Removes the floors if the hole lies below this offset, because no records are missing there any more.
+    pub(crate) fn forget_holes_below(&mut self, offset: Offset) {
+        self.floors.take_if(|floors| floors.current.hole_end <= offset);
     }
 
     /// Goes on to the next floor if no follower has made progress above this one for `longest_lag_ms`, and none is awaited that

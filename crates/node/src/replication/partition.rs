@@ -221,7 +221,8 @@ impl Partition {
         let is_elected = known.leader == self.brokers.own;
         let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
         let is_last_in_sync = known.isr.len() == 1;
-        if is_elected && is_last_in_sync {
+        // A replica that a leader of last resort has taken into the ISR may be elected before that one has left it.
+        if is_elected && (is_last_in_sync || self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0) {
             self.take_back_spares(known.leader_epoch);
         }
         let mut held = self.held.write();
@@ -539,11 +540,9 @@ impl Partition {
         if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
             return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
         }
-        if reading.follower.is_some()
-            && log.may_lack_segment(wanted.offset, slice.first_offset)
-            && holds(Rule::FlagHoles)
-        {
-            answer.last_stable_offset = Fetched::FOLLOWS_HOLE;
+        if reading.follower.is_some() && holds(Rule::FlagHoles) {
+            let hole = log.missing_between(wanted.offset, slice.first_offset);
+            answer.aborted_transactions = hole.map(Fetched::encode_hole);
         }
         if reading.upto == Upto::LastStableOffset {
             answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);

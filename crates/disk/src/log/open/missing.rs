@@ -5,6 +5,7 @@ use crate::log::epochs::Epochs;
 use crate::log::inventory::Inventory;
 use crate::log::open::{Opening, index_fits};
 use crate::log::replica::segment_of;
+use crate::log::segment_list;
 use crate::log::segment_list::SegmentList;
 use crate::storage::replace::read_number;
 use crate::storage::segment::Segment;
@@ -69,6 +70,9 @@ impl Opening<'_> {
         let stored = read_number(&self.folder.named(folder::DOUBTFUL), 0)?;
         self.doubtful = stored.map(|from| from.max(self.how.log_start));
         self.may_have_holes = stored.is_some() && self.how.replicated;
+        if self.may_have_holes {
+            self.missing_segments = segment_list::read_missing(self.folder)?;
+        }
         Ok(())
     }
 
@@ -127,11 +131,43 @@ impl Opening<'_> {
         }
         let flushed = self.how.log_start.max(self.stored_start)..self.how.recovery_point;
         let is_missing = |base: &Offset| flushed.contains(base) && !inventory.segments.contains_key(base);
-        if let Some(missing) = self.listed.iter().flat_map(SegmentList::keys).copied().find(is_missing) {
-            self.warn(format!("segment {missing} is missing"));
-            self.doubt(inventory.gap_at(missing))?;
+        let missing = Vec::from_iter(
+            self.listed
+                .iter()
+                .flat_map(SegmentList::keys)
+                .copied()
+                .filter(is_missing),
+        );
+        let (Some(&first), Some(&last)) = (missing.first(), missing.last()) else {
+            return Ok(());
+        };
+        self.warn(format!("segment {first} is missing"));
+        self.doubt(first..inventory.gap_at(last).end)?;
+        self.missing_segments.extend(missing);
+        segment_list::write_missing(self.folder, &self.missing_segments)
+    }
+
+    /// Stores where closed segments of a compacted log end that are shorter than their list says. Call it before the list is written again.
+    pub(super) fn note_shortened_segments(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
+        let Some(listed) = self.listed.as_ref().filter(|_| self.may_have_holes) else {
+            return Ok(());
+        };
+        let count = self.missing_segments.len();
+        for (closed, next) in segments.iter().zip(segments.iter().skip(1)) {
+            let least = listed.get(&closed.base_offset).copied().flatten();
+            // A file that ends within a batch is fenced off instead.
+            if least > Some(closed.size())
+                && listed.contains_key(&next.base_offset)
+                && let Ok(last) = closed.last_batch()
+            {
+                let end = last.map_or(closed.base_offset, |last| last.next_offset());
+                self.missing_segments.extend((end < next.base_offset).then_some(end));
+            }
         }
-        Ok(())
+        if self.missing_segments.len() == count {
+            return Ok(());
+        }
+        segment_list::write_missing(self.folder, &self.missing_segments)
     }
 
     /// Marks a replicated log as doubtful from a batch on whose header cannot be right. No records are missing.

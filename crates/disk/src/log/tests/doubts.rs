@@ -415,6 +415,30 @@ fn a_flushed_segment_of_a_compacted_log_is_missed_after_a_power_failure() {
 }
 
 #[test]
+fn a_compacted_leader_remembers_which_segment_it_has_lost_until_it_is_repaired() {
+    let mut world = compacted();
+    for key in 0..60 {
+        world.put(&format!("key-{key}"), Some("a value of some length"));
+    }
+    world.log.flush(world.log.end_offset(), NOW).unwrap();
+    let [_, lost, next, later] = [0, 1, 2, 3].map(|index| world.log.segments()[index].base_offset);
+    std::fs::remove_file(world.path(&format!("{lost:020}.log"))).unwrap();
+    for _ in 0..2 {
+        let known = Known {
+            replicated: true,
+            ..Known::flushed_to(60, 60)
+        };
+        world.reopen(false, known);
+        assert_eq!(world.log.missing_until(), Some(next));
+        assert_eq!(world.log.missing_between(lost - 1, next + 1), Some(lost..next));
+        assert_eq!(world.log.missing_between(later - 1, later + 1), None);
+        world.log.lead(NOW);
+    }
+    world.log.copy_again(NOW).unwrap();
+    assert_eq!(world.log.missing_between(0, next), None);
+}
+
+#[test]
 fn a_flushed_segment_of_a_compacted_log_that_ends_with_an_earlier_batch_is_missed_after_a_power_failure() {
     let mut world = compacted();
     for key in 0..60 {

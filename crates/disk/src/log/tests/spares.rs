@@ -214,6 +214,8 @@ fn a_compacted_log_takes_no_transaction_from_a_spare_that_the_leader_may_have_re
         (Undelivered::Batch(1), vec![1]),
         (Undelivered::Unknown, vec![]),
         (Undelivered::Below(2), vec![]),
+        (Undelivered::Segments(0, 2), vec![1]),
+        (Undelivered::Segments(2, 3), vec![2]),
     ] {
         let world = compacted();
         world
@@ -243,7 +245,7 @@ fn a_segment_that_the_leader_lacks_is_taken_from_a_spare_even_after_a_gap() {
     let whole = world.all_batches();
     world.log.truncate_fully_to_copy(0, NOW).unwrap();
     world.log.append_as_follower(&whole[0], 0, NOW).unwrap();
-    while world.log.append_spare(Undelivered::Segment(4), 0, NOW) {}
+    while world.log.append_spare(Undelivered::Segments(2, 4), 0, NOW) {}
     assert_eq!(world.all_batches(), whole[..whole.len() - 1]);
 }
 

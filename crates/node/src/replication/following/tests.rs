@@ -39,7 +39,7 @@ fn a_replica_that_may_be_elected_keeps_its_whole_log() {
         records: Bytes::new(),
         high_watermark: 0,
         log_start: 0,
-        follows_hole: false,
+        hole: None,
     };
     for (case, isr, eligible, directory, kept) in [
         ("out of the ISR", vec![LEADER, 3], vec![], Uuid::ONE, 5),
@@ -78,7 +78,7 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
             records: batch.finish(Compression::NONE),
             high_watermark,
             log_start: 0,
-            follows_hole: false,
+            hole: None,
         }
     };
     let with_isr = |isr: &[NodeId]| metadata::Partition {
@@ -181,7 +181,7 @@ fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_b
                 records: Bytes::new(),
                 high_watermark: end,
                 log_start,
-                follows_hole: false,
+                hole: None,
             };
             partition.append_fetched(1, &nothing_new, 0).unwrap();
         }
@@ -224,7 +224,7 @@ fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
             records: Bytes::new(),
             high_watermark,
             log_start: 0,
-            follows_hole: false,
+            hole: None,
         };
         assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
     }
@@ -258,7 +258,7 @@ fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
             records: record_at(5),
             high_watermark: 6,
             log_start,
-            follows_hole: false,
+            hole: None,
         };
         partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
         let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
@@ -274,7 +274,7 @@ fn an_uncommitted_end_before_a_gap_is_fetched_again_once_whatever_the_leader_has
         records: record_at(offset),
         high_watermark: 0,
         log_start: 0,
-        follows_hole: false,
+        hole: None,
     };
     let ends = [5, 0, 5].map(|offset| partition.append_fetched(1, &fetched(offset), 0).unwrap().end);
     assert_eq!(ends, [0, 1, 6]);
@@ -325,7 +325,7 @@ fn the_snapshots_of_share_groups_are_flushed_before_the_records_that_they_replac
                 records,
                 high_watermark: 2,
                 log_start,
-                follows_hole: false,
+                hole: None,
             };
             partition.append_fetched(1, &fetched, 0).unwrap();
         }
@@ -345,7 +345,7 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
                 records: record_at(start),
                 high_watermark: start + 1,
                 log_start: start,
-                follows_hole: false,
+                hole: None,
             };
             partition.append_fetched(1, &fetched, 0).unwrap();
             assert_eq!(partition.log().recovery_point() > start, is_flushed, "{topic}");
@@ -361,7 +361,7 @@ fn a_leader_with_holes_still_passes_on_what_was_deleted() {
         records: record_at(1),
         high_watermark: 2,
         log_start: start_for_followers(&leader, 2),
-        follows_hole: false,
+        hole: None,
     };
     assert!(fetched.may_have_holes());
     assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
@@ -387,7 +387,7 @@ fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
         records: record_at(5),
         high_watermark: 6,
         log_start: 2,
-        follows_hole: false,
+        hole: None,
     };
     partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
     assert_eq!(log.ongoing_transactions(), []);
@@ -447,7 +447,7 @@ fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
         records: record_at(5),
         high_watermark: 6,
         log_start: 0,
-        follows_hole: false,
+        hole: None,
     };
     let accepted_at = (0..100).find(|_| partition.append_fetched(1, &fetched, Timestamp::MAX).is_ok());
     assert_eq!(accepted_at, Some(MOST_REFUSALS));
@@ -486,7 +486,7 @@ fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() 
         if replicas.contains(&LEADER) {
             partition.follow_metadata(&with(LEADER, 2, &replicas));
         }
-        partition.follow_metadata(&with(OWN, 3, &[OWN]));
+        partition.follow_metadata(&with(OWN, 3, &replicas));
         assert_eq!(partition.log().end_offset(), 1, "{replicas:?}");
     }
 }
@@ -568,7 +568,7 @@ fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
             records: record_at(offset),
             high_watermark: 3,
             log_start: 0,
-            follows_hole: false,
+            hole: None,
         };
         partition.append_fetched(1, &fetched, 0).unwrap();
         partition.log().recovery_point()
@@ -584,7 +584,7 @@ fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed
         records: record_at(offset),
         high_watermark: 3,
         log_start: 0,
-        follows_hole: false,
+        hole: None,
     };
     partition.append_fetched(1, &fetched(1), 0).unwrap();
     // The open segment still takes records, but the folder cannot be flushed.
@@ -613,7 +613,7 @@ fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
             records: records.into(),
             high_watermark: 2,
             log_start: 0,
-            follows_hole: false,
+            hole: None,
         };
         assert!(partition.append_fetched(1, &fetched, 0).is_err());
         assert_eq!(partition.standing(1).unwrap().end, 2);
@@ -693,7 +693,7 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
             records: record_at(offset),
             high_watermark: 2,
             log_start: 0,
-            follows_hole: false,
+            hole: None,
         };
         partition.append_fetched(1, &fetched, 0).unwrap();
         log.recovery_point()

@@ -276,6 +276,7 @@ fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
         let World { mut leader, now, .. } = World::new(&[1]);
         let floor = Floor {
             offset: 50,
+            hole_end: 40,
             exempt: Vec::new(),
             awaited: vec![2],
         };
@@ -285,5 +286,20 @@ fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
             leader.lower_floor(LAG, now + later, |_| may_return);
             assert_eq!(leader.admits(3, 10, || now + later), is_admitted);
         }
+    }
+}
+
+#[test]
+fn a_floor_ends_once_the_records_of_the_hole_are_deleted() {
+    let World { mut leader, now, .. } = World::new(&[1]);
+    let floor = Floor {
+        offset: 50,
+        hole_end: 40,
+        ..Floor::default()
+    };
+    leader.refuse_below(vec![floor], now);
+    for (deleted_below, is_admitted) in [(39, false), (40, true)] {
+        leader.forget_holes_below(deleted_below);
+        assert_eq!(leader.admits(3, 10, || now), is_admitted);
     }
 }
