@@ -180,8 +180,12 @@ async fn start_above_leader(stage: &Stage) {
     stage.write(partition, 2).await;
     stage.cluster.kill(3).await;
     let folder = stage.cluster.folder(3);
-    let checkpoint = folder.join("log-start-offset-checkpoint");
-    std::fs::write(checkpoint, "0\n1\nlong 0 50\n").expect("the folder of a node that does not run");
+    for (file, text) in [
+        ("log-start-offset-checkpoint", "0\n1\nlong 0 50\n"),
+        ("long-0/leader-epoch-checkpoint", "0\n1\n0 50\n"),
+    ] {
+        std::fs::write(folder.join(file), text).expect("the folder of a node that does not run");
+    }
     disk::flush_all(&folder).expect("the folder of a node that does not run");
     disk::note_loss(3);
     stage.write(partition, 60).await;
