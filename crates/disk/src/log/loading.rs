@@ -6,6 +6,7 @@ use crate::log::extents::Extent;
 use crate::log::inventory::Inventory;
 use crate::log::keeping::{NOT_OPENED, short_id, stop_key};
 use crate::log::losses;
+use crate::log::moving::mark_as_replaced;
 use crate::log::open::{OpenHow, OpenReport};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
@@ -37,7 +38,7 @@ pub trait Catalogue: Sync {
     fn settings(&self, topic: &str) -> Arc<LogSettings>;
     /// Whether other brokers have replicas of this partition.
     fn is_replicated(&self, topic: &str, partition: PartitionId) -> bool;
-    /// The id of the log dir that the controller has on record for this broker's replica.
+    /// The id of the log dir that the controller has on record for this broker's replica; `None` if it names no real one.
     fn dir_on_record(&self, topic: &str, partition: PartitionId) -> Option<Uuid>;
 }
 
@@ -194,7 +195,10 @@ impl LogDirs {
                 }
             }
         }
-        found.iter_mut().for_each(|folder| folder.follow_manual_move(&of_dirs));
+        for folder in &mut found {
+            folder.follow_manual_move(&of_dirs);
+            self.restore_mark(folder, catalogue);
+        }
         let logs = found.iter().filter(|folder| !folder.is_future);
         let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
         let shared = Mutex::new(report);
@@ -238,6 +242,21 @@ impl LogDirs {
         }
         self.moves().iter().for_each(|moving| moving.log.log.copy_begins());
         report
+    }
+
+    /// Marks the old folder of an only replica whose new log dir is offline. Its disk may have refused the mark at the end of the move.
+    /// A folder that an administrator has rescued from the offline dir is not affected, because its new dir does not know it yet.
+    fn restore_mark(&self, folder: &mut FoundFolder, catalogue: &dyn Catalogue) {
+        let (topic, partition) = (&folder.topic, folder.partition);
+        let is_unusable = |id: Uuid| !self.dirs.iter().any(|dir| dir.is_online() && dir.id() == Some(id));
+        if self.has_offline_dir()
+            && !(folder.is_future || folder.was_replaced || catalogue.is_replicated(topic, partition))
+            && folder.checkpoints.recovery_points.contains_key(&(topic.clone(), partition))
+            && catalogue.dir_on_record(topic, partition).is_some_and(is_unusable)
+        {
+            mark_as_replaced(&folder.dir.path().join(&folder.name));
+            folder.was_replaced = true;
+        }
     }
 
     /// Returns whether to open the old folder of a log that has moved. Without the new folder, the latest records are missing, and
@@ -522,7 +541,7 @@ impl LogDirs {
                 "{name} is there twice, and is kept because the other log cannot be flushed: {message}"
             ));
             loser.log.retire();
-            loser.mark_as_replaced();
+            mark_as_replaced(&loser.log.path());
             return;
         }
         report.warnings.push(format!(

@@ -227,7 +227,7 @@ impl LogDirs {
             table.replaced.insert(moving.log.clone());
             drop(table);
             // The old folder stays until `finish_move` has flushed the new one, or for good if that fails.
-            moving.log.mark_as_replaced();
+            mark_as_replaced(&moving.log.log.path());
         }
         Ok(meant)
     }
@@ -256,16 +256,15 @@ impl LogDirs {
     }
 }
 
-impl Hosted {
-    /// Marks the folder, so that it is not served while the one that has replaced it is offline. Errors are ignored, because logs
-    /// are often moved away from a disk that is full.
-    pub(super) fn mark_as_replaced(&self) {
-        let mark = self.log.path().join(folder::REPLACED);
-        // Only the name counts, and a link needs no file descriptor.
-        let _ = replace::replace(&mark, &[], false)
-            .or_else(|_| std::fs::hard_link(self.log.path().join(folder::METADATA), &mark));
-    }
+/// Marks a folder, so that it is not served while the one that has replaced it is offline. Errors are ignored, because logs
+/// are often moved away from a disk that is full.
+pub(super) fn mark_as_replaced(path: &Path) {
+    let mark = path.join(folder::REPLACED);
+    // Only the name counts, and a link needs no file descriptor.
+    let _ = replace::replace(&mark, &[], false).or_else(|_| std::fs::hard_link(path.join(folder::METADATA), &mark));
+}
 
+impl Hosted {
     /// Flushes the records, the offsets and the name of a log, so that another folder of its partition can be given up.
     pub(super) fn flush_as_replacement(&self, now: Timestamp) -> Result<(), Rejection> {
         // Above the stored recovery point, the gaps of a compacted log would count as losses.

@@ -477,6 +477,38 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
 }
 
 #[test]
+fn an_old_folder_without_a_mark_waits_for_the_log_dir_on_record_but_a_rescued_one_does_not() {
+    let catalogue = OneTopic {
+        dir_on_record: Some(Uuid([2; 16])),
+        ..ONLY_REPLICA
+    };
+    for was_rescued in [false, true] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 3);
+        broker.dirs.get("t", 0).unwrap().flush_for_good(3, NOW).unwrap();
+        broker.move_without_flush();
+        broker.fill(0, 3);
+        std::fs::remove_file(broker.path("one/t-0/.ottla_replaced")).unwrap();
+        let checkpoint = broker.path("one/recovery-point-offset-checkpoint");
+        std::fs::write(&checkpoint, if was_rescued { "0\n0\n" } else { "0\n1\nt 0 3\n" }).unwrap();
+        let Broker { folder, mut dirs } = broker;
+        for is_offline in [true, true, false] {
+            drop(dirs);
+            dirs = open(&folder);
+            if is_offline {
+                dirs.dirs()[1].set_offline();
+            }
+            dirs.load(&catalogue, 2, NOW);
+            let expected = if is_offline { was_rescued.then_some(3) } else { Some(6) };
+            assert_eq!(dirs.get("t", 0).map(|log| log.end_offset()), expected);
+            // The next checkpoint names only the logs that were opened.
+            std::fs::write(&checkpoint, "0\n0\n").unwrap();
+        }
+    }
+}
+
+#[test]
 fn of_two_logs_the_one_on_record_stays_if_they_diverge_and_otherwise_the_one_with_the_later_epoch() {
     let one = Some(Uuid([1; 16]));
     for (common, dir_on_record, dir, end) in [(3, None, "two", 4), (3, one, "one", 8), (8, one, "two", 9)] {
