@@ -317,6 +317,14 @@ impl Admin {
         self.ask_for_elections(broker, 1).await;
     }
 
+    /// Requests preferred leader elections so often that one falls into every handover. It never returns.
+    pub async fn keep_electing(mut self) {
+        loop {
+            self.elect().await;
+            sleep(Duration::from_millis(chance::below(20))).await;
+        }
+    }
+
     /// Requests a preferred leader election for all partitions.
     async fn elect(&mut self) {
         self.ask_for_elections(Client::anybody(), 0).await;

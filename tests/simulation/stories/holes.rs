@@ -173,7 +173,8 @@ async fn all_lack_a_segment(stage: &Stage, partition: Partition) {
 async fn two_lose_different_records(stage: &Stage) {
     let partition = [&NUMBERS, &PARTS][chance::below(2) as usize].partition(0);
     let [early, second, last] = shuffled_brokers();
-    stage.let_lead(last).await;
+    // A preferred election may then interrupt the repair.
+    stage.let_lead(shuffled_brokers()[0]).await;
     // With two batches in a segment, a log may end in the middle of another one's hole.
     let per_segment = 1 + chance::below(2) as usize;
     set_config(TOPIC, partition.topic.name, "segment.ms", "600000").await;
@@ -205,6 +206,7 @@ async fn two_lose_different_records(stage: &Stage) {
         stage.history.fault(format_args!("{short} has not flushed them"));
         look_like_a_power_failure(stage, short).expect("the folder of a node that does not run");
     }
+    let elections = chance::once_in(2).then(|| tokio::spawn(Admin::new(stage.history.clone()).keep_electing()));
     let order = shuffled_brokers();
     // After a power failure, a leader does not know that it lacks records, and does not wait long for a broker that is away.
     let restarted = (!has_lost_power).then(|| order[chance::below(2) as usize]);
@@ -226,6 +228,7 @@ async fn two_lose_different_records(stage: &Stage) {
         stage.let_lead(broker).await;
         stage.judge(partition).await;
     }
+    elections.inspect(|task| task.abort());
 }
 
 /// The last leader has lost its end, and the only follower with these records has lost the first of them. The others must stay.
