@@ -216,6 +216,22 @@ fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_
 }
 
 #[test]
+fn the_log_start_offset_of_the_checkpoint_counts_unless_the_first_leader_epoch_begins_earlier() {
+    for (first_epoch, start) in [(3, 0), (5, 5), (8, 5)] {
+        let mut stopped = stopped(true, false);
+        let epochs = format!("0\n1\n0 {first_epoch}\n");
+        std::fs::write(stopped.world.path("leader-epoch-checkpoint"), epochs).unwrap();
+        let known = Known {
+            log_start: 5,
+            replicated: true,
+            ..Known::flushed_to(COUNT, COUNT)
+        };
+        stopped.world.reopen(false, known);
+        assert_eq!(stopped.world.log.log_start(), start, "{first_epoch}");
+    }
+}
+
+#[test]
 fn losses_in_segments_of_deleted_records_do_not_make_a_log_doubtful() {
     let mut stopped = stopped(false, false);
     let logs = stopped.logs();
@@ -454,6 +470,8 @@ fn a_flushed_segment_of_a_compacted_log_that_ends_with_an_earlier_batch_is_misse
     file.unwrap().set_len(first_batch).unwrap();
     world.reopen(false, known);
     assert_eq!(world.log.doubtful_from(), Some(0));
+    let next = world.log.segments()[1].base_offset;
+    assert_eq!(world.log.missing_between(1, next), Some(1..next));
 }
 
 #[test]
