@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 /// Rooms that import only each other and that every room may import.
 const OPEN: &[&str] = &[
     "types",
+    "topics",
     "error_code",
     "clock",
     "calendar",
@@ -111,7 +112,7 @@ const DOORS: &[(&str, &[&str])] = &[
     ("chores", &["controller", "metadata", "replication", "log", "quorum"]),
     ("peers", &["auth", "metadata", "protocol"]),
     ("fetcher", &["metadata", "peers", "replication"]),
-    ("replication", &["log", "metadata", "protocol"]),
+    ("replication", &["log", "metadata"]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
     ("group", &["share", "metadata", "turn"]),
@@ -166,7 +167,6 @@ const DOORS: &[(&str, &[&str])] = &[
             "format",
             "group",
             "metadata",
-            "protocol",
             "raft",
             "storage",
         ],

@@ -9,7 +9,7 @@ use crate::tools::output::Output;
 use crate::tools::topics::{all_topics, pattern};
 use crate::tools::{admin, complain, output, say, thrown};
 use ottla_base::json::Json;
-use ottla_base::protocol::topics::is_internal;
+use ottla_base::topics::is_internal;
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::partitions::TopicPartition;
 use regex::Regex;

@@ -198,13 +198,16 @@ pub async fn create(name: &str, partitions: i32, configs: Vec<CreatableTopicConf
     }
 }
 
-/// Deletes a topic through this broker, which must be running.
-pub async fn delete(broker: i32, name: &str) {
-    let request = DeleteTopicsRequest {
+pub fn deletion(name: &str) -> DeleteTopicsRequest {
+    DeleteTopicsRequest {
         topic_names: vec![name.into()],
         timeout_ms: 3_000,
         ..Default::default()
-    };
-    let answer = Client::new("admin", name).ask(broker, &request, 5).await;
+    }
+}
+
+/// Deletes a topic through this broker, which must be running.
+pub async fn delete(broker: i32, name: &str) {
+    let answer = Client::new("admin", name).ask(broker, &deletion(name), 5).await;
     let _: DeleteTopicsResponse = answer.expect("an answer");
 }

@@ -1,7 +1,7 @@
 //! The basis of all other crates: types, configuration keys, record batches, TLS, and access to the operating system.
 //!
 //! It keeps no state of partitions, groups or the cluster. Good places to begin:
-//! - `types` and `error_code` have the vocabulary of the whole program.
+//! - `types`, `topics` and `error_code` have the vocabulary of the whole program.
 //! - `record` reads, validates and builds record batches.
 //! - `config` has every configuration key of Kafka.
 //! - `machine` is the interface between a coordinator's decisions and its log.
@@ -29,5 +29,6 @@ pub mod protocol;
 pub mod record;
 pub mod system;
 pub mod tls;
+pub mod topics;
 pub mod types;
 pub mod web;

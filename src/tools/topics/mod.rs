@@ -12,7 +12,7 @@ use crate::tools::topics::arguments::TopicSpec;
 use crate::tools::{admin, output, say};
 use ottla_base::java_regex;
 use ottla_base::json::Json;
-use ottla_base::protocol::topics::is_internal;
+use ottla_base::topics::is_internal;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_remote::client::failure::Failure;
 use ottla_remote::client::{Client, To};

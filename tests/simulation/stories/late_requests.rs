@@ -5,12 +5,11 @@ use crate::cluster::CONTROLLER;
 use crate::committers::{commit_request, committed};
 use crate::configs::{TOPIC, set_config_at};
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
-use crate::topics::{ALL as TOPICS, NUMBERS, create};
+use crate::topics::{ALL as TOPICS, NUMBERS, create, deletion};
 use ottla_base::system::simulated::net;
 use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
 use ottla_schema::delete_groups_request::DeleteGroupsRequest;
 use ottla_schema::delete_groups_response::DeleteGroupsResponse;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
 use ottla_schema::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
@@ -107,14 +106,6 @@ async fn deletion_outlasts_a_pause(stage: &Stage) {
     life.go_on();
     sleep(Duration::from_secs(3)).await;
     stage.judge(partition).await;
-}
-
-fn deletion(topic: &str) -> DeleteTopicsRequest {
-    DeleteTopicsRequest {
-        topic_names: vec![topic.into()],
-        timeout_ms: 3_000,
-        ..Default::default()
-    }
 }
 
 /// A coordinator is suspended while it deletes a share group. The administrator finishes that elsewhere, and creates the group again.

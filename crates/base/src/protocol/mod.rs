@@ -6,4 +6,3 @@ pub mod any_request;
 pub mod features;
 pub mod header;
 pub mod principal;
-pub mod topics;

@@ -5,6 +5,7 @@ use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_base::machine::Written;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression, room_before_compression};
+use ottla_base::topics::CONSUMER_OFFSETS;
 use ottla_base::types::Uuid;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 
@@ -17,8 +18,6 @@ const HEADER: usize = 61;
 
 /// Maximum size of the records of one command before compression, if they fit into a batch only after it.
 pub const MOST_UNCOMPRESSED: usize = 16 << 20;
-
-const TOPIC: &str = "__consumer_offsets";
 
 /// Stands for the size of a record that cannot be encoded.
 const TOO_MUCH: usize = i32::MAX as usize;
@@ -69,7 +68,7 @@ fn unsigned_varint(value: usize) -> usize {
 
 /// Maximum number of bytes that the records of one command may take.
 pub fn most(world: &CoordinatorInputs) -> usize {
-    let limit = world.largest_batch(TOPIC).saturating_sub(HEADER);
+    let limit = world.largest_batch(CONSUMER_OFFSETS).saturating_sub(HEADER);
     if compressions(world).any(|compression| compression.codec != Codec::None) {
         room_before_compression(limit)
     } else {
@@ -79,7 +78,7 @@ pub fn most(world: &CoordinatorInputs) -> usize {
 
 /// The coordinator compresses a batch, and the log does so again if the topic has a codec of its own. It must fit both times.
 fn compressions(world: &CoordinatorInputs) -> impl Iterator<Item = Compression> {
-    let of_topic = match world.image.topic_value(TOPIC, "compression.type") {
+    let of_topic = match world.image.topic_value(CONSUMER_OFFSETS, "compression.type") {
         Some("uncompressed") => Some(Codec::None),
         name => (1..).map_while(Codec::from_id).find(|codec| Some(codec.name()) == name),
     };

@@ -7,6 +7,7 @@ use crate::share::records::Record;
 use crate::share::state::merge;
 use crate::share::{ShareError, ShareKey, ShareState, StateBatch, state_batches};
 use ottla_base::machine::{Decision, Machine, Ticket};
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use ottla_schema::share_snapshot_key::ShareSnapshotKey;
 use ottla_schema::share_snapshot_value::{self, ShareSnapshotValue};
@@ -15,8 +16,6 @@ use ottla_schema::share_update_value::{self, ShareUpdateValue};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Bound;
-
-pub const TOPIC: &str = "__share_group_state";
 
 /// Size of a state batch in a record.
 const BATCH_BYTES: usize = 20;
@@ -129,7 +128,7 @@ impl ShareStates {
     }
 
     fn snapshot_from(&self, world: &CoordinatorInputs, from: Option<ShareKey>) -> (Vec<Record>, Option<ShareKey>) {
-        let (mut records, mut room) = (Vec::new(), world.largest_batch(TOPIC));
+        let (mut records, mut room) = (Vec::new(), world.largest_batch(SHARE_GROUP_STATE));
         let from = from.map_or(Bound::Unbounded, Bound::Included);
         for (key, stored) in self.states.range((from, Bound::Unbounded)) {
             let size = record_size(key, stored.state.batches.len());
@@ -235,7 +234,8 @@ fn update(
     let mut changed = stored.clone();
     changed.change(&change);
     // The state must always fit into a snapshot.
-    if record_size(key, changed.state.batches.len().max(change.batches.len())) > world.largest_batch(TOPIC) {
+    if record_size(key, changed.state.batches.len().max(change.batches.len())) > world.largest_batch(SHARE_GROUP_STATE)
+    {
         return Err(ErrorCode::UnknownServerError.into());
     }
     if stored.updates

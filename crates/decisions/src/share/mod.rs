@@ -22,7 +22,7 @@ mod tests;
 
 pub use acknowledgements::{AcknowledgeType, Acknowledgement};
 pub use acquiring::{AcquireLimits, Acquired, BatchSpan};
-pub use coordinator::{Command, Reply, ShareStates, StateOperation, TOPIC};
+pub use coordinator::{Command, Reply, ShareStates, StateOperation};
 pub use dead_letters::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
 pub use partition::SharePartition;
 pub use settings::{OffsetReset, ShareSettings};

@@ -5,9 +5,9 @@ use crate::transaction::records::Record;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Timer, Transactions};
 use compact_str::CompactString;
+use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::ErrorCode;
 
-const TOPIC: &str = "__transaction_state";
 /// Upper bound for the size of a batch header and a record without the texts and partitions in it.
 const FRAME: usize = 256;
 /// Maximum length of a transactional id. Strings in a key have a two-byte length.
@@ -18,7 +18,7 @@ pub type Turn<'a> = crate::turn::Turn<'a, Transactions>;
 
 impl<'a> Turn<'a> {
     pub fn new(world: &'a CoordinatorInputs) -> Turn<'a> {
-        Turn::with_room(world, world.largest_batch(TOPIC))
+        Turn::with_room(world, world.largest_batch(TRANSACTION_STATE))
     }
 
     /// The cluster's `transaction.version`, for steps that no client has requested.

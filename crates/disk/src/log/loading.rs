@@ -251,7 +251,10 @@ impl LogDirs {
         let is_unusable = |id: Uuid| !self.dirs.iter().any(|dir| dir.is_online() && dir.id() == Some(id));
         if self.has_offline_dir()
             && !(folder.is_future || folder.was_replaced || catalogue.is_replicated(topic, partition))
-            && folder.checkpoints.recovery_points.contains_key(&(topic.clone(), partition))
+            && folder
+                .checkpoints
+                .recovery_points
+                .contains_key(&(topic.clone(), partition))
             && catalogue.dir_on_record(topic, partition).is_some_and(is_unusable)
         {
             mark_as_replaced(&folder.dir.path().join(&folder.name));

@@ -8,10 +8,11 @@ use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, spawn};
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{PartitionSet, PartitionsChange};
-use ottla_decisions::share::{ShareError, ShareKey, StateOperation, TOPIC};
+use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
 use ottla_schema::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use ottla_schema::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as PartitionResult,
@@ -39,7 +40,7 @@ pub async fn handle(
         }
         let mut offsets = checked(cx, metadata, &request);
         if !partitions_of(&offsets).is_empty() {
-            image_with(metadata, controller, TOPIC).await;
+            image_with(metadata, controller, SHARE_GROUP_STATE).await;
         }
         reset(coordinators, &request.group_id, &mut offsets).await?;
         Ok(offsets)

@@ -9,7 +9,7 @@ use crate::services::Metadata;
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
-use ottla_base::protocol::topics;
+use ottla_base::topics;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;

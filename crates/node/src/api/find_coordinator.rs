@@ -8,10 +8,11 @@ use crate::handling::creatable::image_with;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
-use ottla_decisions::share::{self, ShareKey};
+use ottla_decisions::share::ShareKey;
 use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
 use ottla_schema::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use std::sync::Arc;
@@ -127,7 +128,7 @@ async fn find(
             return Err(ErrorCode::ClusterAuthorizationFailed);
         }
         SHARE => ShareKey::parse(name)
-            .map(|_| share::TOPIC)
+            .map(|_| SHARE_GROUP_STATE)
             .ok_or(ErrorCode::InvalidRequest)?,
         _ => return Err(ErrorCode::InvalidRequest),
     };

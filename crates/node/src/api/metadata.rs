@@ -8,7 +8,7 @@ use crate::handling::creatable::creatable;
 use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::protocol::topics;
+use ottla_base::topics;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;

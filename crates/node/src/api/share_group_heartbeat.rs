@@ -7,10 +7,11 @@ use crate::handling::creatable::image_with;
 use crate::handling::share_consumers::check_member;
 use crate::services::{ControllerAccess, Coordination, Metadata, only};
 use crate::session::context::Context;
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, ShareHeartbeat};
-use ottla_decisions::share::{ShareError, TOPIC};
+use ottla_decisions::share::ShareError;
 use ottla_schema::Failing;
 use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_schema::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
@@ -41,7 +42,7 @@ pub async fn handle(
             to_initialize,
         }) => {
             if !to_initialize.partitions.is_empty() {
-                image_with(metadata, controller, TOPIC).await;
+                image_with(metadata, controller, SHARE_GROUP_STATE).await;
                 coordinators
                     .sharing
                     .initialize(coordinators.groups.clone(), group, to_initialize);

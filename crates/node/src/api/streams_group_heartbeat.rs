@@ -5,7 +5,7 @@
 
 use crate::services::{ControllerAccess, Coordination, Metadata, only};
 use crate::session::context::Context;
-use ottla_base::protocol::topics::is_internal;
+use ottla_base::topics::is_internal;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;

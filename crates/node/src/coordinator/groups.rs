@@ -9,11 +9,10 @@ use crate::coordinator::transactional::Within;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::Ending;
 use ottla_base::clock::milliseconds;
+use ottla_base::topics::CONSUMER_OFFSETS;
 use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply};
 use ottla_decisions::metadata::{Changes, Image, offsets_compression};
-
-const TOPIC: &str = "__consumer_offsets";
 
 /// All group coordinators of this broker.
 pub struct GroupCoordinators {
@@ -35,12 +34,12 @@ impl GroupCoordinators {
             errands: usize::try_from(errands).unwrap_or(1),
         };
         GroupCoordinators {
-            topic: Topic::new(TOPIC, Groups::new, host, tuning),
+            topic: Topic::new(CONSUMER_OFFSETS, Groups::new, host, tuning),
         }
     }
 
     pub fn topic(&self) -> &'static str {
-        TOPIC
+        CONSUMER_OFFSETS
     }
 
     /// The partition of `__consumer_offsets` that holds a group; `None` if the topic does not exist.

@@ -5,9 +5,10 @@ use crate::coordinator::topic::{Host, Topic, Tuning};
 use ottla_base::clock::milliseconds;
 use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::system;
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, Offset, PartitionId};
 use ottla_decisions::metadata::{Changes, Image};
-use ottla_decisions::share::{Command, Reply, ShareError, ShareKey, ShareState, ShareStates, StateOperation, TOPIC};
+use ottla_decisions::share::{Command, Reply, ShareError, ShareKey, ShareState, ShareStates, StateOperation};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -33,7 +34,7 @@ impl ShareCoordinators {
             errands: 1,
         };
         ShareCoordinators {
-            topic: Topic::new(TOPIC, ShareStates::default, host, tuning),
+            topic: Topic::new(SHARE_GROUP_STATE, ShareStates::default, host, tuning),
             host: host.clone(),
         }
     }
@@ -94,7 +95,7 @@ impl ShareCoordinators {
                 }
                 match self.prune(index).await {
                     Ok(end) => drop(pruned.insert(index, end)),
-                    Err(error) => info!("{TOPIC}-{index} is pruned later: {}", error.name()),
+                    Err(error) => info!("{SHARE_GROUP_STATE}-{index} is pruned later: {}", error.name()),
                 }
             }
         }

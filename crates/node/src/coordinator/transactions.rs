@@ -11,6 +11,7 @@ use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::record::compress::Compression;
 use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image};
@@ -22,7 +23,6 @@ use ottla_schema::add_partitions_to_txn_response::{
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const TOPIC: &str = "__transaction_state";
 /// Transaction coordinators have no background tasks so far.
 const ERRANDS: usize = 1;
 
@@ -56,7 +56,7 @@ impl TransactionCoordinators {
             }
         };
         TransactionCoordinators {
-            topic: Topic::new(TOPIC, machine, host, tuning),
+            topic: Topic::new(TRANSACTION_STATE, machine, host, tuning),
             needs_endings,
             published: host.published.clone(),
             holds_back: AtomicBool::new(false),
@@ -88,7 +88,7 @@ impl TransactionCoordinators {
     }
 
     pub fn topic(&self) -> &'static str {
-        TOPIC
+        TRANSACTION_STATE
     }
 
     /// The partition of `__transaction_state` that holds a transactional id; `None` if the topic does not exist.
@@ -201,7 +201,7 @@ impl TransactionCoordinators {
                 Ok(_) | Err(_) => lacks_answers = true,
             }
         }
-        let topic = image.topic(TOPIC);
+        let topic = image.topic(TRANSACTION_STATE);
         let partitions = topic.map_or(&[][..], |known| known.partitions());
         let own = self.node_id();
         // After a power failure, any replica may be elected, even one that is not eligible any more.

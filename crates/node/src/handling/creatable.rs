@@ -3,7 +3,7 @@
 use crate::services::{ControllerAccess, Metadata};
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
-use ottla_base::protocol::topics;
+use ottla_base::topics;
 use ottla_decisions::metadata::Image;
 use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use std::sync::Arc;

@@ -565,8 +565,7 @@ impl Partition {
     /// Call this after a fetch below the floor was refused.
     pub(super) fn lower_floor(&self, held: &Held, leader: &mut Leader) {
         leader.forget_holes_below(held.log.doubtful_from().unwrap_or(Offset::MAX));
-        let waits = !held.log.settings().unclean_leader_election && self.brokers.can_report_log_dirs();
-        let may_return = |id| waits && self.brokers.is_registered(id);
+        let may_return = |id| held.waits_for_lost_records(&self.brokers) && self.brokers.is_registered(id);
         if let Some(awaited) = leader.lower_floor(self.brokers.longest_lag_ms(), self.brokers.now(), may_return) {
             error!(
                 "{}-{} gets no other replica in sync until broker {awaited} fetches it, because that broker may have records that \

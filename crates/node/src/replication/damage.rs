@@ -175,7 +175,7 @@ impl Partition {
     /// A follower that may have what is damaged here, but has had no chance yet to join the ISR.
     pub(crate) fn awaited_follower(&self) -> Option<NodeId> {
         let held = self.held();
-        let waits = !held.log.settings().unclean_leader_election && self.brokers.can_report_log_dirs();
+        let waits = held.waits_for_lost_records(&self.brokers);
         let leader = held
             .leader
             .as_ref()
@@ -207,6 +207,11 @@ impl Held {
     /// Whether this replica may append. With a hole in the log, batches would be checked against a wrong state of producers.
     pub(super) fn accepts_writes(&self, brokers: &Brokers) -> bool {
         self.role.leads && !self.awaits_repair(brokers)
+    }
+
+    /// Whether a leader waits for a follower that may have what it has lost. That is of no use if it cannot step aside.
+    pub(super) fn waits_for_lost_records(&self, brokers: &Brokers) -> bool {
+        !self.log.settings().unclean_leader_election && brokers.can_report_log_dirs()
     }
 
     fn awaits_repair(&self, brokers: &Brokers) -> bool {

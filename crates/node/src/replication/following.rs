@@ -9,10 +9,10 @@
 use crate::replication::partition::{Held, Partition};
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
-use ottla_base::protocol::topics::SHARE_GROUP_STATE;
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
 use ottla_schema::fetch_response::AbortedTransaction;
@@ -162,7 +162,7 @@ impl Partition {
             if is_unflushed_copy(held) && log.end_offset() > log.recovery_point() {
                 may_take_long(|| log.flush(log.end_offset(), now))?;
             }
-            flush_if_due(log, now)?;
+            obey_flush_messages(log, now)?;
             log.usable()
         })
     }
@@ -182,7 +182,7 @@ impl Partition {
                 return Ok(());
             }
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
-                flush_if_due(log, now)?;
+                obey_flush_messages(log, now)?;
             }
             must_flush = is_unflushed_copy(held);
             let before = log.high_watermark();
@@ -531,7 +531,7 @@ fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
 /// Continues the log from a spare segment. Returns whether it has grown.
 fn append_spare(log: &Log, undelivered: Undelivered, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
     let has_grown = may_take_long(|| log.append_spare(undelivered, epoch, now));
-    flush_if_due(log, now).map(|()| has_grown)
+    obey_flush_messages(log, now).map(|()| has_grown)
 }
 
 /// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
@@ -544,8 +544,8 @@ fn replaces_deleted_records(log: &Log) -> bool {
     **log.topic() == *SHARE_GROUP_STATE
 }
 
-/// Applies `flush.messages`. The next fetch tells the leader that this replica has the records, so it must wait for that.
-fn flush_if_due(log: &Log, now: Timestamp) -> Result<(), Rejection> {
+/// The next fetch tells the leader that this replica has the records, so it must wait for a flush that `flush.messages` demands.
+fn obey_flush_messages(log: &Log, now: Timestamp) -> Result<(), Rejection> {
     if !log.has_reached_flush_messages() {
         return Ok(());
     }

@@ -6,8 +6,9 @@ use crate::replication::partition::Upto;
 use compact_str::CompactString;
 use ottla_base::locks::Mutex;
 use ottla_base::system::Instant;
+use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, NodeId, Offset};
-use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, TOPIC, state_batches};
+use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, state_batches};
 use ottla_remote::peers::broker::RemoteBroker;
 use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_schema::{Message, Request};
@@ -128,7 +129,7 @@ impl StateClient {
             };
         };
         let leader = image
-            .topic(TOPIC)
+            .topic(SHARE_GROUP_STATE)
             .and_then(|topic| Some(topic.partition(index)?.leader));
         match leader.filter(|leader| *leader >= 0) {
             Some(leader) if leader == self.host.node_id => self.here.run(&image, key, operation).await,

@@ -6,6 +6,7 @@ use crate::log::dirs::LogDirs;
 use crate::log::replica::Log;
 use crate::log::retention::latest_time;
 use crate::log::settings::LogSettings;
+use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{Offset, Timestamp};
 use std::io;
 use std::sync::{Arc, Weak};
@@ -24,8 +25,6 @@ impl Drop for Dirty {
 
 /// Delay before a log is compacted again after an I/O error, for example a full disk or too many open files.
 const RETRY_MS: i64 = 60_000;
-/// The topic that tells how transactions have ended.
-const OUTCOMES: &str = "__transaction_state";
 
 impl Dirty {
     pub fn name(&self) -> &Arc<str> {
@@ -71,7 +70,8 @@ impl LogDirs {
         // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
         // another power failure would then leave the transactions open for good.
         let are_outcomes_needed = logs.iter().any(|hosted| hosted.log.holds_transactions());
-        let must_wait = |log: &Log| log.holds_transactions() || (are_outcomes_needed && &**log.topic() == OUTCOMES);
+        let must_wait =
+            |log: &Log| log.holds_transactions() || (are_outcomes_needed && &**log.topic() == TRANSACTION_STATE);
         let mut dirtiest: Option<(f64, Dirty)> = None;
         for (log, end) in &among.0 {
             let log = log.upgrade().filter(|log| !must_wait(log));
