@@ -40,6 +40,9 @@ pub const ALL: &[Story] = &[
     story("first-batch-is-cut-off", CLUSTER, |stage| {
         Box::pin(first_batch_is_cut_off(stage))
     }),
+    story("first-batch-times-out", CLUSTER, |stage| {
+        Box::pin(first_batch_times_out(stage))
+    }),
     story("follower-returns-between-batches", CLUSTER, |stage| {
         Box::pin(follower_returns_between_batches(stage))
     }),
@@ -888,6 +891,19 @@ async fn first_batch_is_cut_off(stage: &Stage) {
     assert_eq!(code, Some(ErrorCode::NotLeaderOrFollower));
     stage.let_lead(1).await;
     expect_same_refusal(stage, &mut client, 0, ErrorCode::NotLeaderOrFollower).await;
+}
+
+/// The same, but the leader learns that it was replaced only after the batch has timed out.
+async fn first_batch_times_out(stage: &Stage) {
+    let mut client = Client::new("pipelined", NUMBERS.name);
+    stage.let_lead(1).await;
+    [2, 3, CONTROLLER].into_iter().for_each(|other| net::cut(1, other));
+    assert_eq!(send_numbered(&mut client, 0).await, Some(ErrorCode::RequestTimedOut));
+    sleep(Duration::from_secs(2)).await;
+    net::mend_all();
+    stage.let_lead(2).await;
+    stage.let_lead(1).await;
+    expect_same_refusal(stage, &mut client, 0, ErrorCode::RequestTimedOut).await;
 }
 
 /// A producer's first batch arrives before the broker leads, and the next one afterwards.

@@ -377,9 +377,13 @@ impl Appender<'_> {
         };
         let answers = topic.partition_data.iter().enumerate().map(|(index, data)| {
             let numbered = || Numbered::of(topic, data);
-            let appended = target
+            let attempt = target
                 .map_err(Refusal::from)
                 .and_then(|id| self.append(&name, id, data, (place, index), numbered));
+            let Some(appended) = attempt.map(Attempt::done).transpose() else {
+                // This error is replaced by the real result once the batch is validated.
+                return encode(data.index, Err(ErrorCode::RequestTimedOut.into()));
+            };
             self.note_refusal(&appended, numbered);
             self.answer(data.index, appended)
         });
@@ -421,7 +425,7 @@ impl Appender<'_> {
         data: &PartitionProduceData,
         place: PositionInRequest,
         numbered: impl Fn() -> Option<Numbered>,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Attempt<Appended>, Refusal> {
         if self.image.partition(id, data.index).is_none() {
             return Err(ErrorCode::UnknownTopicOrPartition.into());
         }
@@ -461,8 +465,8 @@ impl Appender<'_> {
             partition.append(records, self.acks == ALL, proof, now)
         };
         match attempt {
-            Ok(Attempt::Done(appended)) => self.note(&partition, records, place, Ok(appended)),
-            Err(rejection) => self.note(&partition, records, place, Err(rejection)),
+            Ok(Attempt::Done(appended)) => self.note(&partition, records, place, Ok(appended)).map(Attempt::Done),
+            Err(rejection) => self.note(&partition, records, place, Err(rejection)).map(Attempt::Done),
             Ok(Attempt::TakesLong) => {
                 self.to_append.push(ToAppend {
                     partition,
@@ -471,8 +475,7 @@ impl Appender<'_> {
                     proof,
                     place,
                 });
-                // This error is replaced by the real result once the batch is validated.
-                Err(ErrorCode::RequestTimedOut.into())
+                Ok(Attempt::TakesLong)
             }
         }
     }

@@ -19,7 +19,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The errors after which a producer sends the same batch again.
-const PASSING: [ErrorCode; 5] = [
+const PASSING: [ErrorCode; 6] = [
+    ErrorCode::RequestTimedOut,
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::UnknownTopicId,
     ErrorCode::NotLeaderOrFollower,
