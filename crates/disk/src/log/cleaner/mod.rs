@@ -179,7 +179,12 @@ impl Work<'_> {
         let cleanable = &cleanable[..below(end).min(cleanable.len())];
         let sizes: Vec<Sizes> = cleanable.iter().map(|segment| sizes(segment)).collect();
         let (most_log, most_index) = (self.settings.segment_bytes, self.settings.index_bytes);
-        let counts = groups(&sizes, most_log.into(), most_index.into(), dirt.first_uncleanable);
+        // A fetch reads from one segment, so a follower is told of a hole only if that lies between two.
+        let has_no_hole =
+            |one: &Sizes, next: &Sizes| self.log.missing_between(one.base_offset, next.base_offset).is_none();
+        let parts = sizes.chunk_by(has_no_hole);
+        let counts = parts.flat_map(|part| groups(part, most_log.into(), most_index.into(), dirt.first_uncleanable));
+        let counts = Vec::from_iter(counts);
         // Producers can write during the round, but only after the part that is being compacted.
         let producers = self.log.last_of_producers();
         let round = Round {

@@ -455,6 +455,26 @@ fn a_compacted_leader_remembers_which_segment_it_has_lost_until_it_is_repaired()
 }
 
 #[test]
+fn compaction_does_not_merge_the_segments_on_both_sides_of_a_hole() {
+    let mut world = compacted();
+    for key in 0..60 {
+        world.put(&format!("key-{key}"), Some("a value of some length"));
+    }
+    world.log.flush(world.log.end_offset(), NOW).unwrap();
+    let [lost, next] = [1, 2].map(|index| world.log.segments()[index].base_offset);
+    std::fs::remove_file(world.path(&format!("{lost:020}.log"))).unwrap();
+    world.settings.segment_bytes = 100_000;
+    let known = Known {
+        replicated: true,
+        ..Known::flushed_to(60, 60)
+    };
+    world.reopen(false, known);
+    world.roll_and_clean();
+    let bases = Vec::from_iter(world.log.segments().iter().map(|segment| segment.base_offset));
+    assert_eq!(bases, [0, next, 60]);
+}
+
+#[test]
 fn a_flushed_segment_of_a_compacted_log_that_ends_with_an_earlier_batch_is_missed_after_a_power_failure() {
     let mut world = compacted();
     for key in 0..60 {
