@@ -672,7 +672,7 @@ impl Opening<'_> {
         }
         self.doubt_header(replay.epoch_order.broken_at)?;
         let before = segments.len();
-        let recovered = recover::settle_all(segments, first, recovery_point, scanned)?;
+        let recovered = recover::settle_all(segments, first, recovery_point, self.how.replicated, scanned)?;
         if segments.len() < before {
             // If a power failure brought a removed segment back, it would overlap the records that take its place.
             sync_folder(&self.place.folder)?;
@@ -688,7 +688,8 @@ impl Opening<'_> {
             let segment = Segment::create(self.folder, end_offset, &self.settings.layout(), &self.place.pool)?;
             segments.push(Arc::new(segment));
         }
-        for damage in &damaged {
+        // The caller has reported records of which nothing is left.
+        for damage in damaged.iter().filter(|damage| damage.from < damage.to) {
             self.report.warnings.push(format!(
                 "bytes {}..{} of {} are damaged: offsets {}..{} cannot be read until they are repaired",
                 damage.from,

@@ -313,11 +313,13 @@ impl Outcome {
 
 /// Repairs the files of the scanned segments. `first` is the index of the first of them.
 /// Bad bytes at the end of the last segment are cut off if they lie at or above the recovery point. Anywhere else they
-/// stay as damage, and their offsets are not used again.
+/// stay as damage, and their offsets are not used again. If no bytes are left of these offsets and no other replica can have
+/// them, they are a plain gap, so that consumers get past it.
 pub fn settle_all(
     segments: &mut Vec<Arc<Segment>>,
     first: usize,
     recovery_point: Offset,
+    is_replicated: bool,
     Outcomes(mut outcomes): Outcomes,
 ) -> io::Result<Recovered> {
     let mut cut_bytes = drop_from(segments, first + outcomes.len())?;
@@ -346,6 +348,7 @@ pub fn settle_all(
             }
         }
         damaged.extend(outcome.damage.iter().map(|damage| describe(segment, damage)));
+        outcome.damage.retain(|damage| is_replicated || damage.from < damage.to);
         let sealed = index + 1 < count || needs_segment;
         settle(segment, outcome, sealed)?;
     }

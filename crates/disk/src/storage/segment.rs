@@ -273,20 +273,36 @@ impl Segment {
         let file = self.file()?;
         let start = self.start_of_walk(&file, offset)?;
         let (mut found, mut shortened) = (None, None);
-        self.walk(start, end, SMALL_WINDOW, |position, header| {
+        let walked = self.walk(start, end, SMALL_WINDOW, |position, header| {
             if header.last_offset() >= offset {
                 found = Some((position, *header));
             } else {
                 shortened = (header.base_offset + Offset::from(header.count) > offset).then_some(position);
             }
             found.is_none()
-        })?;
+        });
+        if let Err(SegmentError::Broken { position }) = walked {
+            let holds_offset = |header: &BatchHeader| (header.base_offset..header.next_offset()).contains(&offset);
+            let next = self.batch_after_damage(&file, position);
+            if let Some(next) = next.filter(|(at, header)| *at < end && holds_offset(header)) {
+                return Ok(Some(next));
+            }
+        }
+        walked?;
         // After a batch with more records than offsets, a gap is not the work of compaction.
         let is_gap = found.is_none_or(|(_, header)| header.base_offset > offset);
         match shortened {
             Some(position) if is_gap => Err(SegmentError::Broken { position }),
             _ => Ok(found),
         }
+    }
+
+    /// The batch of the first index entry after this position. A recovery has given the batch after each damage an entry, but a
+    /// lookup finds that only for its last offset.
+    fn batch_after_damage(&self, file: &File, position: u64) -> Option<(u64, BatchHeader)> {
+        let entry = self.index.after(position + 1).ok()??;
+        let header = self.header_at(file, entry.position.into()).ok()??;
+        (header.last_offset() == entry.last_offset).then_some((entry.position.into(), header))
     }
 
     /// The header of the last batch; `None` if there is none.

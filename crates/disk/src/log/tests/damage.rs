@@ -404,9 +404,9 @@ fn a_log_whose_files_are_all_garbage_opens_and_reuses_no_flushed_offsets() {
     known.recovery_point = 20;
     world.reopen(false, known);
     assert_eq!(world.log.end_offset(), 20);
-    assert!(matches!(world.read_from(3), Err(ReadError::Corrupt)));
     assert_eq!(world.fill(1), 21);
-    assert_eq!(world.read_from(20).unwrap(), [20]);
+    // The first start has cut off the garbage, so no damage is left at which a consumer would have to stop.
+    assert_eq!(world.read_from(3).unwrap(), [20]);
 }
 
 #[test]

@@ -216,6 +216,35 @@ fn a_lost_page_among_deleted_records_does_not_end_a_log_whose_recovery_point_is_
 }
 
 #[test]
+fn the_batch_after_a_lost_page_of_deleted_records_can_be_read_after_a_clean_restart() {
+    let mut world = World::new();
+    for _ in 0..10 {
+        world.append(&batch_of(BatchSpec::default(), &[NOW; 4], 500)).unwrap();
+    }
+    let second = world.all_batches()[0].len() as u64;
+    world.log.advance_log_start(8).unwrap();
+    let file = File::options().write(true).open(world.path("00000000000000000000.log"));
+    file.unwrap().write_all_at(&[0; 1_024], second).unwrap();
+    let known = Known {
+        log_start: 8,
+        ..Known::flushed_to(0, 40)
+    };
+    world.reopen(false, known);
+    world.restart();
+    assert_eq!(world.read_from(8).unwrap(), Vec::from_iter((8..40).step_by(4)));
+}
+
+#[test]
+fn consumers_of_an_only_replica_get_past_flushed_records_of_which_nothing_is_left() {
+    let mut world = World::new();
+    world.fill(3);
+    world.reopen(false, Known::flushed_to(6, 6));
+    world.fill(1);
+    assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 6]);
+    assert!(world.log.has_lost_records());
+}
+
+#[test]
 fn the_log_start_offset_of_the_checkpoint_counts_unless_the_first_leader_epoch_begins_earlier() {
     for (first_epoch, start) in [(3, 0), (5, 5), (8, 5)] {
         let mut stopped = stopped(true, false);
