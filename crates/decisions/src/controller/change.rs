@@ -65,7 +65,7 @@ impl Controller {
             controller: self,
             partition,
             topic_id: topic.id,
-            min_isr: self.min_isr(topic),
+            min_isr: self.min_isr(topic, partition),
             elr: self.image().elr_enabled(),
             comings: BrokerTransition::default(),
             election: Election::Online,
@@ -79,16 +79,13 @@ impl Controller {
         }
     }
 
-    /// `min.insync.replicas`, but at most the number of replicas.
-    pub(super) fn min_isr(&self, topic: &Topic) -> usize {
+    /// `min.insync.replicas`, but at most the number of replicas. Kafka counts those of partition 0, and so may keep no eligible
+    /// replicas for a partition that has more.
+    pub(super) fn min_isr(&self, topic: &Topic, partition: &Partition) -> usize {
         let own = self.image().topic_value(&topic.name, "min.insync.replicas");
         let own = own.and_then(|value| value.parse::<i32>().ok());
         let configured = own.unwrap_or(self.configuration.topic_defaults.min_insync_replicas);
-        let replicas = topic
-            .partitions()
-            .first()
-            .map_or(1, |partition| partition.replicas.len());
-        replicas.min(usize::try_from(configured).unwrap_or(0))
+        partition.replicas.len().min(usize::try_from(configured).unwrap_or(0))
     }
 }
 

@@ -135,7 +135,13 @@ impl Controller {
         }
         let complete = || partition.isr.iter().chain(&partition.eligible_leaders);
         let left = complete().filter(|id| replicas.contains(id)).count();
-        if !unclean_allowed && left < complete().count().min(replicas.len()).min(self.min_isr(topic)) {
+        if !unclean_allowed
+            && left
+                < complete()
+                    .count()
+                    .min(replicas.len())
+                    .min(self.min_isr(topic, partition))
+        {
             return Err(refuse(format!(
                 "Unable to revert partition assignment for {}:{} because fewer than min.insync.replicas copies of its records would be left. \
                  Wait for the original replicas, or allow unclean leader elections.",
@@ -362,6 +368,31 @@ mod tests {
             (&back.replicas[..], back.leader, back.leader_epoch),
             (&[0, 1][..], 0, 1)
         );
+    }
+
+    #[test]
+    fn a_partition_keeps_eligible_replicas_although_partition_0_has_fewer_replicas() {
+        let mut world = World::with_brokers(3);
+        let topic_id = world.assigned_topic("a", &[&[0, 1, 2], &[0, 1, 2]]);
+        let minimum = ConfigRecord {
+            resource_type: 2,
+            resource_name: "a".into(),
+            name: "min.insync.replicas".into(),
+            value: Some("2".into()),
+        };
+        world.write(vec![minimum.into()]);
+        let only_one = PartitionChangeRecord {
+            topic_id,
+            partition_id: 0,
+            replicas: Some(vec![0]),
+            isr: Some(vec![0]),
+            directories: Some(vec![World::directory(0)]),
+            ..Default::default()
+        };
+        world.write(vec![only_one.into()]);
+        world.fence(1);
+        world.fence(2);
+        assert_eq!(world.image().partition(topic_id, 1).unwrap().eligible_leaders, [2]);
     }
 
     #[test]
