@@ -636,9 +636,15 @@ impl Opening<'_> {
     /// offset.
     fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
         let mut recovery_point = self.how.recovery_point;
+        // The latest snapshot has all metadata before its end, so these records are as good as deleted.
+        let needed_from = if self.settings.is_metadata_log {
+            self.flushed_to
+        } else {
+            self.how.log_start
+        };
         let flushed = recover::Flushed {
             recovery_point,
-            log_start: self.how.log_start,
+            log_start: needed_from,
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
             is_dense: self.how.is_own && !self.was_compacted(),
             lost_power: self.how.lost_power(),

@@ -122,6 +122,23 @@ fn the_metadata_log_ends_before_a_page_that_was_never_flushed() {
 }
 
 #[test]
+fn a_controller_starts_from_its_latest_snapshot_if_the_page_in_which_that_ends_is_lost() {
+    const PAGE: usize = 4096;
+    let folder = Folder::formatted();
+    let store = open(&folder);
+    commit(&store, &[level()]);
+    store.snapshot_if_due(NOW).unwrap().unwrap();
+    (1..=60).for_each(|number| commit(&store, &[topic(number)]));
+    store.snapshot_if_due(NOW).unwrap().unwrap();
+    let page = std::fs::read(log_file(&folder)).unwrap().len() / PAGE;
+    (61..200).for_each(|number| append(&store, 1, &[topic(number)]));
+    drop(store);
+    change_log_file(&folder, |bytes| bytes[page * PAGE..][..PAGE].fill(0));
+    commit(&open(&folder), &[topic(200)]);
+    assert_eq!(folder.image().topic_count(), 61);
+}
+
+#[test]
 fn garbage_after_the_last_batch_is_truncated() {
     let folder = Folder::formatted();
     commit(&open(&folder), &[topic(1)]);
