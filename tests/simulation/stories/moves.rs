@@ -38,6 +38,8 @@ async fn old_folder_returns(stage: &Stage) {
             }
         }
         stage.cluster.lose_power(1).await;
+        // Without this file, only its mark tells the old folder from one that an administrator has rescued.
+        std::fs::remove_file(dirs[0].join("recovery-point-offset-checkpoint")).expect("a checkpoint");
         log_dirs::fail(&dirs[1]).expect("a log dir that works");
         stage.cluster.start(1);
         for partition in NUMBERS.all_partitions() {
