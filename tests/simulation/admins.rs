@@ -317,7 +317,7 @@ impl Admin {
         self.ask_for_elections(broker, 1).await;
     }
 
-    /// Requests preferred leader elections so often that one falls into every handover. It never returns.
+    /// Requests a preferred leader election every few milliseconds. It never returns.
     pub async fn keep_electing(mut self) {
         loop {
             self.elect().await;

@@ -38,7 +38,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 46] = [
+const RULES_OF_STORIES: [(&str, &str); 47] = [
+    ("TakeBackInHandover", "election-interrupts-handover"),
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),

@@ -17,6 +17,7 @@ use crate::transactions::Transactional;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, net};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, io};
 use tokio::sync::watch;
@@ -113,6 +114,9 @@ pub const ALL: &[Story] = &[
     story("leader-loses-disk-during-eligible-copy", CLUSTER, |stage| {
         Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk, "2"))
     }),
+    story("election-interrupts-handover", CLUSTER, |stage| {
+        Box::pin(election_interrupts_handover(stage))
+    }),
     story("leader-loses-end-during-copy", CLUSTER, |stage| {
         Box::pin(leader_fails_during_copy(stage, Damage::MissingLastSegment, "1"))
     }),
@@ -206,7 +210,19 @@ async fn two_lose_different_records(stage: &Stage) {
         stage.history.fault(format_args!("{short} has not flushed them"));
         look_like_a_power_failure(stage, short).expect("the folder of a node that does not run");
     }
-    let elections = chance::once_in(2).then(|| tokio::spawn(Admin::new(stage.history.clone()).keep_electing()));
+    let elections = Duration::from_secs(if chance::once_in(2) { 10 } else { 0 });
+    tokio::join!(
+        interrupt_with_elections(stage, elections),
+        start_in_any_order(stage, has_lost_power)
+    );
+    for broker in shuffled_brokers() {
+        stage.let_lead(broker).await;
+        stage.judge(partition).await;
+    }
+}
+
+/// Starts all brokers, and may restart one of them during the repair.
+async fn start_in_any_order(stage: &Stage, has_lost_power: bool) {
     let order = shuffled_brokers();
     // After a power failure, a leader does not know that it lacks records, and does not wait long for a broker that is away.
     let restarted = (!has_lost_power).then(|| order[chance::below(2) as usize]);
@@ -224,11 +240,6 @@ async fn two_lose_different_records(stage: &Stage) {
         stage.history.fault(format_args!("{broker} starts"));
         stage.cluster.start(broker);
     }
-    for broker in shuffled_brokers() {
-        stage.let_lead(broker).await;
-        stage.judge(partition).await;
-    }
-    elections.inspect(|task| task.abort());
 }
 
 /// The last leader has lost its end, and the only follower with these records has lost the first of them. The others must stay.
@@ -541,6 +552,17 @@ async fn hole_has_the_marker(stage: &Stage) {
 /// left only in the spares of broker 2.
 async fn leader_fails_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     let partition = NUMBERS.partition(0);
+    damage_leader_during_copy(stage, loss, min_isr).await;
+    [1, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    for broker in [3, 2] {
+        stage.let_lead(broker).await;
+        stage.judge(partition).await;
+    }
+}
+
+/// Leaves only broker 2 running, half way through its copy.
+async fn damage_leader_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
+    let partition = NUMBERS.partition(0);
     let name = partition.to_string();
     set_config(TOPIC, NUMBERS.name, "min.insync.replicas", min_isr).await;
     stage.cluster.stop(1).await;
@@ -557,11 +579,26 @@ async fn leader_fails_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     }
     set_config(TOPIC, NUMBERS.name, "follower.replication.throttled.replicas", "").await;
     stage.damage(loss, 3, &name);
+}
+
+/// As `leader_fails_during_copy`, but broker 2 wins a preferred election after it has joined the ISR and before the leader steps aside.
+async fn election_interrupts_handover(stage: &Stage) {
+    stage.let_lead(2).await;
+    damage_leader_during_copy(stage, Damage::MissingLastSegment, "1").await;
     [1, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    interrupt_with_elections(stage, Duration::from_secs(5)).await;
     for broker in [3, 2] {
         stage.let_lead(broker).await;
-        stage.judge(partition).await;
+        stage.judge(NUMBERS.partition(0)).await;
     }
+}
+
+/// Keeps asking for preferred elections. The controller's disk is slow meanwhile, because a handover would take no time otherwise.
+async fn interrupt_with_elections(stage: &Stage, duration: Duration) {
+    let controller = stage.cluster.life(CONTROLLER).expect("a running controller");
+    controller.slowness_ms.store(100, Ordering::Relaxed);
+    let _ = timeout(duration, Admin::new(stage.history.clone()).keep_electing()).await;
+    controller.slowness_ms.store(0, Ordering::Relaxed);
 }
 
 /// Only a backup of the last leader is left. It serves once an administrator has given up the eligible replica.

@@ -81,6 +81,8 @@ pub enum Rule {
     NameEndBehindHole,
     /// A leader tells its followers if a gap comes from a missing segment and not from compaction.
     FlagHoles,
+    /// A follower takes its spares back if it is elected while a leader of last resort hands over to it.
+    TakeBackInHandover,
     /// An only replica flushes the epoch of a share group before its states are reset.
     FlushShareEpoch,
     /// The batches that a producer has sent behind a refused one get the same error.

@@ -50,7 +50,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a power failure may have taken the end of the log without a trace, or `missing_until` is set.
+    /// Whether the log has neither led nor followed since a power failure, or since `missing_until` was set.
     pub fn is_end_unproven(&self) -> bool {
         self.is_end_unproven.load(Ordering::Relaxed)
     }
@@ -60,7 +60,7 @@ impl Log {
         self.is_end_unproven.store(true, Ordering::Relaxed);
     }
 
-    /// The offset after the last record that the log is known to have lost, if it has neither led nor followed since. Unflushed
+    /// The offset after the last record that the log is known to have lost, until it has given up or copied these records. Unflushed
     /// records that a power failure has taken do not count. `Offset::MAX` if the log is an old copy.
     pub fn missing_until(&self) -> Option<Offset> {
         Some(self.missing_until.load(Ordering::Relaxed)).filter(|until| *until > 0)
@@ -76,8 +76,8 @@ impl Log {
     /// Call this when the log leads or follows. It need not be compared with the other replicas any more.
     fn accept_end(&self) {
         self.is_end_unproven.store(false, Ordering::Relaxed);
-        // A leader with a hole needs the file again if it is restarted before a follower has taken over.
-        if self.missing_until.swap(0, Ordering::Relaxed) > 0 && self.doubtful_from().is_none() {
+        // A leader with a hole needs the offset again if it is elected once more before a follower has taken over.
+        if self.doubtful_from().is_none() && self.missing_until.swap(0, Ordering::Relaxed) > 0 {
             // If the file stays, the logs are only compared once more.
             let _ = replace::remove_if_there(&self.folder.named(folder::MISSING_UNTIL));
         }
@@ -239,6 +239,7 @@ impl Log {
                 replace::remove_if_there(&self.folder.named(name))?;
             }
             self.missing_segments.lock().clear();
+            self.missing_until.store(0, Ordering::Relaxed);
             // If a power failure brought the file back, the replica would disown all records that it has got since.
             may_take_long(|| replace::sync_folder(&self.path()))?;
             self.doubtful.store(i64::MAX, Ordering::Release);

@@ -25,7 +25,7 @@ impl Log {
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
         self.usable()?;
         // The log start offset could jump over the missing records, and the replica that has them would delete them, too.
-        if self.missing_until().is_some() {
+        if self.missing_until().is_some() && self.is_end_unproven() {
             return Ok(0);
         }
         let settings = self.settings();

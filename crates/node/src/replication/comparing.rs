@@ -414,7 +414,12 @@ impl Partition {
             end
         };
         if named_end <= theirs.end {
-            return Ok(standing);
+            // The leader must learn that this log has more than it names, even before the controller knows of its damage.
+            let is_to_be_cut = log.doubtful_from().is_some();
+            return Ok(Standing {
+                is_to_be_cut,
+                ..standing
+            });
         }
         self.follow(epoch, |_| {
             let leader = self.as_follower.leader.load(Ordering::Relaxed);

@@ -222,7 +222,8 @@ impl Partition {
         let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
         let is_last_in_sync = known.isr.len() == 1;
         // A replica that a leader of last resort has taken into the ISR may be elected before that one has left it.
-        if is_elected && (is_last_in_sync || self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0) {
+        let is_successor = self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0 && holds(Rule::TakeBackInHandover);
+        if is_elected && (is_last_in_sync || is_successor) {
             self.take_back_spares(known.leader_epoch);
         }
         let mut held = self.held.write();

@@ -478,9 +478,11 @@ fn a_compacted_leader_remembers_which_segment_it_has_lost_until_it_is_repaired()
         assert_eq!(world.log.missing_between(lost - 1, next + 1), Some(lost..next));
         assert_eq!(world.log.missing_between(later - 1, later + 1), None);
         world.log.lead(NOW);
+        assert_eq!(world.log.missing_until(), Some(next));
     }
     world.log.copy_again(NOW).unwrap();
     assert_eq!(world.log.missing_between(0, next), None);
+    assert_eq!(world.log.missing_until(), None);
 }
 
 #[test]
