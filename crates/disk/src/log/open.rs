@@ -119,6 +119,7 @@ impl Log {
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let mut inventory = Inventory::take(&folder)?;
         let spares = std::mem::take(&mut inventory.spares);
+        let stored_start = start::read(&folder, &place)?;
         let mut opening = Opening {
             place: &place,
             folder: &folder,
@@ -132,7 +133,7 @@ impl Log {
             may_have_holes: false,
             epochs_are_new: false,
             flushed_to: how.recovery_point,
-            stored_start: start::read(&folder)?,
+            stored_start: stored_start.unwrap_or(0),
             was_unchecked: inventory.is_unchecked,
             has_segment_list: inventory.has_segment_list,
             listed: if inventory.has_segment_list {
@@ -148,6 +149,9 @@ impl Log {
         opening.raise_recovery_point(Some(opening.how.log_start));
         opening.recall_doubt(&inventory)?;
         opening.identity(inventory.segments.is_empty())?;
+        if stored_start.is_none() {
+            opening.disown_start()?;
+        }
         opening.look_for_added_bytes(&inventory)?;
         let has_shrunk = opening.has_shrunk(inventory.bytes());
         opening.report.has_shrunk = has_shrunk;
@@ -302,6 +306,13 @@ impl Opening<'_> {
         }
     }
 
+    /// Call this if the stored log start offset is that of another partition. So may the records be.
+    fn disown_start(&mut self) -> io::Result<()> {
+        self.warn(format!("{} belongs to another partition and is ignored", folder::START));
+        self.store_doubt(self.how.log_start)?;
+        start::keep(self.folder, self.place, self.how.log_start)
+    }
+
     /// The steps of opening, in order: read the epochs and the segments, find the first segment that cannot be trusted,
     /// rebuild the producer state up to there, recover the rest, and repair the files that are derived from the
     /// batches.
@@ -424,7 +435,7 @@ impl Opening<'_> {
         // In the metadata log, a higher offset proves how far a lost snapshot reached.
         if self.stored_start < on_purpose || (self.stored_start > on_purpose && !self.settings.is_metadata_log) {
             // A power failure has lost the file, or Kafka has moved the start.
-            start::keep(self.folder, on_purpose)?;
+            start::keep(self.folder, self.place, on_purpose)?;
         }
         self.note_shortened_segments(&segments)?;
         self.list_segments(&segments)?;

@@ -244,7 +244,13 @@ impl Log {
         // topic id, and a later topic of the same name would take them for its own.
         let made = partition_metadata::write(&identity, place.topic_id)
             .and_then(|()| replace::sync(&identity))
-            .and_then(|()| if start > 0 { start::keep(&folder, start) } else { Ok(()) })
+            .and_then(|()| {
+                if start > 0 {
+                    start::keep(&folder, &place, start)
+                } else {
+                    Ok(())
+                }
+            })
             .and_then(|()| Segment::create(&folder, start, &settings.layout(), &place.pool));
         let segment = made.inspect_err(|_| {
             // An incomplete folder would block the next attempt. Listing it needs a file descriptor, and there may be
@@ -612,7 +618,7 @@ impl Log {
         self.has_lost_records
             .fetch_or(other.has_lost_records(), Ordering::AcqRel);
         other.power_failed_at().inspect(|time| self.note_power_failure(*time));
-        if let Some(until) = other.missing_until() {
+        if let Some(until) = other.missing_until().filter(|_| other.is_end_unproven()) {
             self.guarded(self.note_missing_until(until))?;
         }
         if other.may_lack_markers() {

@@ -3,14 +3,21 @@
 //! Kafka's checkpoint is written only now and then, and has no entry if the log begins with a segment. This file is flushed before
 //! segments are deleted. So after a power failure, segments below the start count neither as lost nor as part of the log.
 
+use crate::log::replica::LogLocation;
 use crate::storage::folder::{EPOCHS, Folder, START};
 use crate::storage::replace::{overwrite, read_if_small, sync, sync_file};
 use ottla_base::types::Offset;
 use std::io;
 
-/// Stores the offset without a flush. It is written twice, because a flipped bit could delete records otherwise.
-pub(super) fn note(folder: &Folder, start: Offset) -> io::Result<()> {
-    overwrite(&folder.named(START), format!("{start:020} {start:020}").as_bytes())
+/// Stores the offset without a flush. It is written twice, because a flipped bit could delete records otherwise. So could the file of
+/// another partition, and therefore it names its own.
+pub(super) fn note(folder: &Folder, place: &LogLocation, start: Offset) -> io::Result<()> {
+    let text = format!("{start:020} {start:020} {}", owner(place));
+    overwrite(&folder.named(START), text.as_bytes())
+}
+
+fn owner(place: &LogLocation) -> String {
+    format!("{}:{:010}", place.topic_id, place.partition)
 }
 
 /// Flushes the offset, and the leader epochs that confirm it.
@@ -20,15 +27,18 @@ pub(super) fn flush(folder: &Folder) -> io::Result<()> {
 }
 
 /// Stores the offset and flushes it.
-pub(super) fn keep(folder: &Folder, start: Offset) -> io::Result<()> {
-    note(folder, start).and_then(|()| flush(folder))
+pub(super) fn keep(folder: &Folder, place: &LogLocation, start: Offset) -> io::Result<()> {
+    note(folder, place, start).and_then(|()| flush(folder))
 }
 
-/// The stored offset; 0 if the file is missing or damaged.
-pub(super) fn read(folder: &Folder) -> io::Result<Offset> {
+/// The stored offset; 0 if the file is missing or damaged, and `None` if it belongs to another partition.
+pub(super) fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<Offset>> {
     let bytes = read_if_small(&folder.named(START), 100)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    // Earlier versions wrote the number only once.
-    let (one, other) = text.split_once(' ').unwrap_or((&text, &text));
-    Ok(one.parse().ok().filter(|_| one == other).unwrap_or(0))
+    // Earlier versions wrote only the first word, or the first two.
+    let mut words = text.split(' ');
+    let (one, other, named) = (words.next(), words.next(), words.next());
+    let start = one.filter(|one| other.is_none_or(|other| other == *one));
+    let start = start.and_then(|start| start.parse().ok()).unwrap_or(0);
+    Ok((start == 0 || named.is_none_or(|named| named == owner(place))).then_some(start))
 }

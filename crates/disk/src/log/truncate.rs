@@ -84,7 +84,7 @@ impl Log {
     /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
-        start::note(&self.folder, start)?;
+        start::note(&self.folder, &self.place, start)?;
         // Changed only after the write, so that the next attempt repeats a write that has failed.
         let mut later = epochs.clone();
         if later.truncate_start(start) {
@@ -175,7 +175,7 @@ impl Log {
         }
         self.forget_epochs_from(end)?;
         if end < self.log_start() {
-            start::keep(&self.folder, end)?;
+            start::keep(&self.folder, &self.place, end)?;
         }
         self.narrow_to(self.log_start().min(end), end)?;
         if self.doubtful_from().is_some_and(|from| from >= end) {
@@ -262,7 +262,7 @@ impl Log {
         self.remove_snapshots()?;
         let segment = Segment::create(&self.folder, offset, &self.settings().layout(), &self.place.pool)?;
         if offset > 0 || self.log_start() > 0 {
-            start::keep(&self.folder, offset)?;
+            start::keep(&self.folder, &self.place, offset)?;
         }
         self.set_segments(vec![Arc::new(segment)]);
         self.tail().reset(offset, offset, 0);

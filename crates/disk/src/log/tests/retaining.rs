@@ -2,7 +2,7 @@
 
 use crate::log::How;
 use crate::log::read::ReadError;
-use crate::log::tests::world::{NOW, World, batch, transactional};
+use crate::log::tests::world::{Known, NOW, World, batch, transactional};
 
 #[test]
 fn retention_removes_old_segments_at_once_and_their_files_later() {
@@ -150,6 +150,22 @@ fn a_flipped_bit_in_the_stored_log_start_offset_deletes_nothing() {
     std::fs::write(path, bytes).unwrap();
     world.crash();
     assert!(world.log.log_start() <= 2);
+}
+
+#[test]
+fn the_stored_log_start_offset_of_another_partition_deletes_nothing() {
+    let mut world = World::new();
+    world.fill(9);
+    world.log.delete_records(2).unwrap();
+    let path = world.path(".ottla_start");
+    let text = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(path, text.replace(":0000000000", ":0000000001")).unwrap();
+    let known = Known {
+        replicated: true,
+        ..Known::flushed_to(9, 9)
+    };
+    world.reopen(false, known);
+    assert_eq!((world.log.log_start(), world.log.doubtful_from()), (0, Some(0)));
 }
 
 #[test]
