@@ -126,8 +126,8 @@ pub fn fail_next_flush() {
 }
 
 pub(super) fn take_flush_error() -> std::io::Result<()> {
-    match FLUSH_FAILS.take() {
-        true => Err(rustix::io::Errno::IO.into()),
-        false => Ok(()),
+    if FLUSH_FAILS.take() {
+        return Err(rustix::io::Errno::IO.into());
     }
+    Ok(())
 }

@@ -135,13 +135,8 @@ impl Controller {
         }
         let complete = || partition.isr.iter().chain(&partition.eligible_leaders);
         let left = complete().filter(|id| replicas.contains(id)).count();
-        if !unclean_allowed
-            && left
-                < complete()
-                    .count()
-                    .min(replicas.len())
-                    .min(self.min_isr(topic, partition))
-        {
+        let needed = self.min_isr(topic, partition).min(replicas.len());
+        if !unclean_allowed && left < needed.min(complete().count()) {
             return Err(refuse(format!(
                 "Unable to revert partition assignment for {}:{} because fewer than min.insync.replicas copies of its records would be left. \
                  Wait for the original replicas, or allow unclean leader elections.",
