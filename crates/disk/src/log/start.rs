@@ -9,10 +9,10 @@ use crate::storage::replace::{overwrite, read_if_small, sync, sync_file};
 use ottla_base::types::Offset;
 use std::io;
 
-/// Stores the offset without a flush. It is written twice, because a flipped bit could delete records otherwise. So could the file of
-/// another partition, and therefore it names its own.
+/// Stores the offset without a flush, and the partition to which it belongs. Both are written twice, because a flipped bit could delete
+/// records otherwise.
 pub(super) fn note(folder: &Folder, place: &LogLocation, start: Offset) -> io::Result<()> {
-    let text = format!("{start:020} {start:020} {}", owner(place));
+    let text = format!("{start:020} {start:020} {0} {0}", owner(place));
     overwrite(&folder.named(START), text.as_bytes())
 }
 
@@ -33,12 +33,13 @@ pub(super) fn keep(folder: &Folder, place: &LogLocation, start: Offset) -> io::R
 
 /// The stored offset; 0 if the file is missing or damaged, and `None` if it belongs to another partition.
 pub(super) fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<Offset>> {
-    let bytes = read_if_small(&folder.named(START), 100)?.unwrap_or_default();
+    let bytes = read_if_small(&folder.named(START), 200)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     // Earlier versions wrote only the first word, or the first two.
     let mut words = text.split(' ');
-    let (one, other, named) = (words.next(), words.next(), words.next());
+    let [one, other, named, named_again] = [(); 4].map(|()| words.next());
     let start = one.filter(|one| other.is_none_or(|other| other == *one));
     let start = start.and_then(|start| start.parse().ok()).unwrap_or(0);
-    Ok((start == 0 || named.is_none_or(|named| named == owner(place))).then_some(start))
+    let is_foreign = named == named_again && named.is_some_and(|named| named != owner(place));
+    Ok((start == 0 || !is_foreign).then_some(start))
 }

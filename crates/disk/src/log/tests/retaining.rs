@@ -154,18 +154,20 @@ fn a_flipped_bit_in_the_stored_log_start_offset_deletes_nothing() {
 
 #[test]
 fn the_stored_log_start_offset_of_another_partition_deletes_nothing() {
-    let mut world = World::new();
-    world.fill(9);
-    world.log.delete_records(2).unwrap();
-    let path = world.path(".ottla_start");
-    let text = std::fs::read_to_string(&path).unwrap();
-    std::fs::write(path, text.replace(":0000000000", ":0000000001")).unwrap();
-    let known = Known {
-        replicated: true,
-        ..Known::flushed_to(9, 9)
-    };
-    world.reopen(false, known);
-    assert_eq!((world.log.log_start(), world.log.doubtful_from()), (0, Some(0)));
+    for (case, changed, expected) in [("another partition", 2, (0, Some(0))), ("a flipped bit", 1, (2, None))] {
+        let mut world = World::new();
+        world.fill(9);
+        world.log.delete_records(2).unwrap();
+        let path = world.path(".ottla_start");
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, text.replacen(":0000000000", ":0000000001", changed)).unwrap();
+        let known = Known {
+            replicated: true,
+            ..Known::flushed_to(9, 9)
+        };
+        world.reopen(false, known);
+        assert_eq!((world.log.log_start(), world.log.doubtful_from()), expected, "{case}");
+    }
 }
 
 #[test]
