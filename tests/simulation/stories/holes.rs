@@ -81,6 +81,9 @@ pub const ALL: &[Story] = &[
     story("share-group-meets-flipped-offset", CLUSTER, |stage| {
         Box::pin(share_group_meets_damage(stage, flip_second_offset))
     }),
+    story("given-up-hole-stays-given-up", CLUSTER, |stage| {
+        Box::pin(given_up_hole_stays_given_up(stage))
+    }),
     story("deletion-beyond-hole", CLUSTER, |stage| {
         Box::pin(deletion_beyond_hole(stage))
     }),
@@ -491,6 +494,21 @@ async fn deletion_beyond_hole(stage: &Stage) {
         stage.let_lead(broker).await;
         stage.judge(partition).await;
     }
+}
+
+/// An administrator has given up the hole of the last leader. That must not wait for its followers again after the next election.
+async fn given_up_hole_stays_given_up(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stop_under_load(stage, partition).await;
+    damage(stage, (3, partition), 3, remove);
+    stage.serve_alone(3, partition).await;
+    stage.write(partition, 1).await;
+    set_config(TOPIC, NUMBERS.name, "unclean.leader.election.enable", "false").await;
+    net::cut(3, CONTROLLER);
+    sleep(Duration::from_secs(5)).await;
+    net::mend_all();
+    sleep(Duration::from_secs(5)).await;
+    stage.write(partition, 1).await;
 }
 
 /// A follower has lost its high watermark, so it fetches a compacted log again. The leader does not know that it is damaged.

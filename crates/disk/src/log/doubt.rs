@@ -73,6 +73,11 @@ impl Log {
         store_missing_until(&self.folder, until)
     }
 
+    /// Clears `missing_until` until the next start, because an administrator has given these records up.
+    pub fn give_up_missing(&self) {
+        self.missing_until.store(0, Ordering::Relaxed);
+    }
+
     /// Call this when the log leads or follows. It need not be compared with the other replicas any more.
     fn accept_end(&self) {
         self.is_end_unproven.store(false, Ordering::Relaxed);

@@ -581,9 +581,14 @@ impl Partition {
     }
 
     fn begin_to_serve(&self, held: &mut Held) {
-        let floors = held.comparison.take().map(|comparison| comparison.floors());
+        let comparison = held.comparison.take();
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);
+        let was_given_up = comparison.as_ref().is_some_and(|ended| ended.missing_until.is_none());
+        if was_given_up || held.log.settings().unclean_leader_election {
+            held.log.give_up_missing();
+        }
+        let floors = comparison.map(|comparison| comparison.floors());
         if let Some(leader) = &held.leader {
             let mut leader = leader.lock();
             leader.begin_at(held.log.end_offset());
