@@ -43,7 +43,8 @@ fn content_of(folder: &Path) -> Result<Content, String> {
         let bytes = std::fs::read(&log).map_err(|error| error.to_string())?;
         let mut whole = 0;
         for batch in batches(&bytes) {
-            if !batch.is_intact() {
+            // No checksum covers the base offset.
+            if !batch.is_intact() || batch.header.base_offset < content.end {
                 return Err(format!("segment {name} has a damaged batch at byte {whole}"));
             }
             transactions.check(&batch, start)?;
