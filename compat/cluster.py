@@ -53,12 +53,16 @@ class Process:
         status = self.process.wait(seconds)
         # A JVM that is stopped by SIGTERM exits with this status.
         fine = {0, 128 + signal.SIGTERM} if how == signal.SIGTERM else {-how}
-        self.cluster.check(status in fine, f"{self.name} ends", f"status {status}")
+        self.cluster.check(status in fine, f"{self.name} ends", f"status {status}: {self.errors()}")
         panics = self.kind == "ottla" and self.log().count("panicked at")
         self.cluster.check(not panics, f"{self.name} has not panicked", self.home / "log")
 
     def log(self):
         return (self.home / "log").read_text()
+
+    def errors(self):
+        """The end of the lines in its log that report errors."""
+        return "\n".join(line[:300] for line in self.log().splitlines() if "ERROR" in line or "Exception" in line)[-1400:]
 
 
 class Cluster:
