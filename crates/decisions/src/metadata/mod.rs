@@ -48,4 +48,9 @@ pub mod directory {
     pub const UNASSIGNED: Uuid = Uuid::ONE;
     /// The replica cannot be used: its log cannot be opened, or its log dir failed before the broker had reported it.
     pub const LOST: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2]);
+
+    /// Whether this id names a real log dir.
+    pub fn is_real(id: Uuid) -> bool {
+        ![MIGRATING, UNASSIGNED, LOST].contains(&id)
+    }
 }

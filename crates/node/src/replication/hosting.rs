@@ -121,7 +121,7 @@ impl Catalogue for KnownTopics<'_> {
             .topic(topic)?
             .partition(partition)?
             .directory_of(self.node_id)
-            .filter(|id| ![directory::MIGRATING, directory::UNASSIGNED, directory::LOST].contains(id))
+            .filter(|id| directory::is_real(*id))
     }
 }
 

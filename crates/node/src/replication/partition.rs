@@ -313,10 +313,8 @@ impl Partition {
 
     /// Whether the controller has another log dir on record for this replica.
     pub(crate) fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
-        let nowhere = [directory::UNASSIGNED, directory::MIGRATING, directory::LOST, directory];
-        self.held()
-            .directory
-            .is_some_and(|expected| !nowhere.contains(&expected))
+        let expected = self.held().directory;
+        expected.is_some_and(|expected| directory::is_real(expected) && expected != directory)
     }
 
     /// The replica was removed from this broker.
