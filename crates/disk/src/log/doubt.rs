@@ -66,6 +66,11 @@ impl Log {
         Some(self.missing_until.load(Ordering::Relaxed)).filter(|until| *until > 0)
     }
 
+    /// Like `missing_until`, but only until the log has been compared with the other replicas.
+    pub(super) fn uncompared_missing_until(&self) -> Option<Offset> {
+        self.missing_until().filter(|_| self.is_end_unproven())
+    }
+
     /// Sets `missing_until`. After an error it is set only until the next start.
     pub fn note_missing_until(&self, until: Offset) -> io::Result<()> {
         self.missing_until.store(until, Ordering::Relaxed);

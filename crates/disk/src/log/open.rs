@@ -169,7 +169,7 @@ impl Log {
             log.recall_power_failure()?;
         }
         log.set_cleaned_to(how.cleaned_to);
-        log.writer().spares.files = spares;
+        log.recall_spares(spares);
         log.has_lost_records.store(has_lost_records, Ordering::Release);
         log.missing_until.store(missing_until, Ordering::Relaxed);
         *log.missing_segments.lock() = missing_segments;

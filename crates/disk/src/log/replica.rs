@@ -618,7 +618,7 @@ impl Log {
         self.has_lost_records
             .fetch_or(other.has_lost_records(), Ordering::AcqRel);
         other.power_failed_at().inspect(|time| self.note_power_failure(*time));
-        if let Some(until) = other.missing_until().filter(|_| other.is_end_unproven()) {
+        if let Some(until) = other.uncompared_missing_until() {
             self.guarded(self.note_missing_until(until))?;
         }
         if other.may_lack_markers() {

@@ -2,7 +2,7 @@
 
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
 use crate::log::settings::LogSettings;
-use crate::log::start;
+use crate::log::{spares, start};
 use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
@@ -25,7 +25,7 @@ impl Log {
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
         self.usable()?;
         // The log start offset could jump over the missing records, and the replica that has them would delete them, too.
-        if self.missing_until().is_some() && self.is_end_unproven() {
+        if self.uncompared_missing_until().is_some() {
             return Ok(0);
         }
         let settings = self.settings();
@@ -174,6 +174,11 @@ impl Log {
             writer.set_aside = later;
             due
         };
+        // A spare may have the only flushed copy of its records. A flush that fails because of the disk takes the log offline.
+        if due.iter().any(|(_, path)| spares::is_spare(path)) && self.flush(self.end_offset(), now).is_err() {
+            self.writer().set_aside.extend(due);
+            return Ok(0);
+        }
         for (_, path) in &due {
             remove_if_there(path)?;
         }

@@ -1,8 +1,8 @@
 //! Keeps the old segments of a follower's log while it copies these records again.
 //!
 //! The leader's log may be damaged, too, in another place. Then a spare segment may have the only good copy of some records.
-//! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end, or as soon as the copy reaches it if
-//! the disk is nearly full. A copy of its transaction index lies beside each spare.
+//! Spares are used only where the leader fails. Each is deleted when the new copy has passed its end and is flushed, or as soon as the copy
+//! reaches it if the disk is nearly full. A copy of its transaction index lies beside each spare.
 
 use crate::log::replica::{ActiveProducer, Log, Writer, segment_of};
 use crate::storage::folder::{DELETED, SPARE, TXN_INDEX, file_name};
@@ -19,7 +19,7 @@ use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -163,6 +163,11 @@ pub(super) fn parse(base: Offset, suffix: &str) -> Option<Range<Offset>> {
     Some(base..suffix.strip_prefix('.')?.strip_suffix(SPARE)?.parse().ok()?)
 }
 
+/// Whether this file is a spare segment or its transaction index.
+pub(super) fn is_spare(path: &Path) -> bool {
+    path.to_string_lossy().ends_with(SPARE)
+}
+
 impl Log {
     /// Like `truncate_to`, for records that will be fetched again. They are kept as spares.
     pub fn truncate_to_copy(&self, from: Offset, now: Timestamp) -> Result<(), Rejection> {
@@ -193,6 +198,32 @@ impl Log {
         let spares = &mut self.writer().spares;
         (spares.searched_at, spares.stopped_at) = (None, None);
         spares.flushed_to = spares.flushed_to.max(self.recovery_point());
+    }
+
+    /// Call this when the log is opened, with the spares in its folder.
+    pub(super) fn recall_spares(&self, files: Vec<Range<Offset>>) {
+        let Some(end) = files.iter().map(|offsets| offsets.end).max() else {
+            return;
+        };
+        self.writer().spares = Spares {
+            files,
+            flushed_to: end,
+            ..Spares::default()
+        };
+        if self.was_compacted() {
+            // Any open transaction may have come from a spare.
+            let open = self.ongoing_transactions().into_iter();
+            let markers = open.filter_map(|(_, producer_id)| self.next_marker_of(producer_id));
+            let markers = markers.map(|marker| (marker.header.base_offset, marker)).collect();
+            self.writer().spares.markers = markers;
+        }
+    }
+
+    /// The marker in the spares that ends this producer's open transaction, if the copy has not passed it.
+    fn next_marker_of(&self, producer_id: ProducerId) -> Option<SpareBatch> {
+        let last = self.header_at(self.producer(producer_id)?.last_offset)?;
+        let marker = self.find_marker(&last, None, LeaderEpoch::MAX).ok()??;
+        (marker.header.base_offset >= self.end_offset()).then_some(marker)
     }
 
     /// Whether flushed records were cut to be copied again, and their copy is not flushed yet.
@@ -287,11 +318,11 @@ impl Log {
         header.is_transactional() && !header.is_control() && open.is_none()
     }
 
-    /// Searches the marker of a batch's transaction, from a position in its spare on.
+    /// Searches the marker of a batch's transaction. If the batch lies in a spare, `after` is that spare and the position behind it.
     fn find_marker(
         &self,
         of: &BatchHeader,
-        (first, position): (&Range<Offset>, u64),
+        after: Option<(&Range<Offset>, u64)>,
         epoch: LeaderEpoch,
     ) -> io::Result<Option<SpareBatch>> {
         let mut has_met_damage = false;
@@ -301,7 +332,8 @@ impl Log {
             .filter(|offsets| offsets.end > of.next_offset())
         {
             let [path, _] = self.spare_paths(offsets);
-            let (file, position) = (File::open(path)?, if offsets == first { position } else { 0 });
+            let file = File::open(path)?;
+            let position = after.filter(|(spare, _)| *spare == offsets).map_or(0, |(_, at)| at);
             let mut scan = Scan::new(&file, position, file.metadata()?.len(), offsets.start, WINDOW);
             while let Some(next) = next_intact(&mut scan, of.next_offset(), |header| self.fits(header, offsets, epoch))?
             {
@@ -420,7 +452,7 @@ impl Log {
                 }
                 // The leader may have removed the marker.
                 if matches!(wanted, Wanted::Next | Wanted::Between(..)) && self.begins_transaction(&next.header) {
-                    match self.find_marker(&next.header, (offsets, scan.position()), epoch)? {
+                    match self.find_marker(&next.header, Some((offsets, scan.position())), epoch)? {
                         Some(marker) => drop(self.writer().spares.markers.insert(marker.header.base_offset, marker)),
                         None if wanted == Wanted::Next => return Ok(()),
                         None => continue,

@@ -108,6 +108,21 @@ fn spares_are_deleted_as_the_copy_passes_them() {
 }
 
 #[test]
+fn a_spare_is_deleted_only_after_its_copy_is_flushed() {
+    let (world, _) = cut_log();
+    assert!(world.log.append_spare(Undelivered::Below(PER_SEGMENT), 0, NOW));
+    world.log.append_as_follower(&Bytes::new(), 0, NOW).unwrap();
+    assert!(world.log.delete_expired_files(NOW).unwrap() > 0);
+    assert_eq!(world.log.recovery_point(), PER_SEGMENT);
+}
+
+#[test]
+fn a_copy_still_needs_its_flush_after_a_restart() {
+    let (world, _) = cut_log();
+    assert!(world.log.has_unflushed_copy());
+}
+
+#[test]
 fn a_replica_that_must_lead_before_its_copy_is_done_takes_its_records_back() {
     // The damage lies in the records, in the base offset or in the leader epoch.
     for (at, was_interrupted) in [(100, false), (100, true), (5, false), (7, false), (15, false)] {
@@ -251,7 +266,17 @@ fn a_segment_that_the_leader_lacks_is_taken_from_a_spare_even_after_a_gap() {
 
 #[test]
 fn a_compacted_log_takes_a_transaction_from_its_spares_together_with_the_marker() {
-    let world = compacted();
+    take_transactions_from_spares(|_| {});
+}
+
+#[test]
+fn the_markers_of_transactions_from_spares_are_found_again_after_a_restart() {
+    take_transactions_from_spares(|world| drop(world.restart()));
+}
+
+/// `meanwhile` runs after the records were taken from the spares, and before the copy reaches their markers.
+fn take_transactions_from_spares(meanwhile: impl Fn(&mut World)) {
+    let mut world = compacted();
     for producer in [7, 8] {
         world
             .append(&record(spec(producer, 0, true), "key", Some("value")))
@@ -271,6 +296,7 @@ fn a_compacted_log_takes_a_transaction_from_its_spares_together_with_the_marker(
         world.log.append_spare(Undelivered::Unknown, 0, NOW);
         assert_eq!(world.log.end_offset(), end);
     }
+    meanwhile(&mut world);
     // The leader has removed the first marker, and emptied the second one.
     let emptied = retain::emptied(&Batch::parse(&whole[3]).unwrap().header).to_bytes();
     let fetched = Bytes::from([&emptied[..], &whole[4]].concat());
