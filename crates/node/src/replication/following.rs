@@ -17,7 +17,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
 use ottla_schema::fetch_response::AbortedTransaction;
 use std::ops::Range;
-use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
 use tracing::warn;
 
 /// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
@@ -28,10 +28,15 @@ const MOST_COPIES: u32 = 3;
 /// enough for its metadata to catch up.
 const MOST_REFUSALS: u32 = 10;
 
+/// A shorter pause does not make a copy begin anew, even if `delete.retention.ms` is lower.
+const SHORTEST_STALL_MS: i64 = 1_000;
+
 /// State of a follower between the responses of its leader. The epochs are -1 at first.
 pub(super) struct FollowerMemory {
     /// How often it has begun with an empty log since it was last in sync, and with the present leader.
     pub copies_begun: AtomicU32,
+    /// When such a copy last got records. After a stall, this stays the time before it.
+    last_copied: AtomicI64,
     /// The broker that has led last.
     pub leader: AtomicI32,
     /// How often it has refused a gap or an old leader epoch since it was last in sync.
@@ -52,6 +57,7 @@ impl FollowerMemory {
     pub fn new() -> FollowerMemory {
         FollowerMemory {
             copies_begun: AtomicU32::new(0),
+            last_copied: AtomicI64::new(0),
             leader: AtomicI32::new(-1),
             refusals: AtomicU32::new(0),
             start_checked_in: AtomicI32::new(-1),
@@ -64,6 +70,16 @@ impl FollowerMemory {
 
     fn may_refuse(&self) -> bool {
         self.refusals.fetch_add(1, Ordering::Relaxed) < MOST_REFUSALS
+    }
+
+    /// Call this when a copy gets records. Returns whether it has ever stood still for longer than tombstones and markers are kept.
+    fn has_stalled(&self, now: Timestamp, delete_retention_ms: i64) -> bool {
+        let pause = now.saturating_sub(self.last_copied.load(Ordering::Relaxed));
+        let has_stalled = pause > delete_retention_ms.max(SHORTEST_STALL_MS);
+        if !has_stalled {
+            self.last_copied.store(now, Ordering::Relaxed);
+        }
+        has_stalled
     }
 
     /// Each broker compacts on its own. So a new leader may have removed tombstones and markers for records that the
@@ -318,14 +334,16 @@ impl Partition {
         }
         if log.log_start() == log.end_offset() && log.ongoing_transactions().is_empty() {
             self.as_follower.copies_begun.fetch_add(1, Ordering::Relaxed);
+            self.as_follower.last_copied.store(now, Ordering::Relaxed);
             return Ok(false);
         }
         let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
+        let has_stalled = copies > 0 && self.as_follower.has_stalled(now, log.settings().delete_retention_ms);
         let missed = log.missed_in(&fetched.records, now);
         let has_missed = match missed {
             Missed::Nothing | Missed::Recent => false,
-            // Every copy of a compacted log meets such gaps. They do no harm if it began only recently.
-            Missed::Perhaps => copies == 0,
+            // Every copy of a compacted log meets such gaps. They do no harm if it began only recently, and has not stood still.
+            Missed::Perhaps => copies == 0 || (has_stalled && copies < MOST_COPIES),
             Missed::Outcome => copies < MOST_COPIES,
         };
         let is_unexpected = held.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));

@@ -126,6 +126,30 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
 }
 
 #[test]
+fn a_copy_that_has_stood_still_for_longer_than_tombstones_are_kept_begins_anew() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    let retention_ms = partition.log().settings().delete_retention_ms;
+    let append = |offset, now| {
+        let fetched = Fetched {
+            records: record_at(offset),
+            high_watermark: 100,
+            log_start: 0,
+            hole: None,
+        };
+        partition.append_fetched(1, &fetched, now).unwrap().end
+    };
+    let mut now = retention_ms;
+    assert_eq!(append(5, now), 0);
+    for (copy, end) in [(1, 0), (2, 0), (MOST_COPIES, 10)] {
+        assert_eq!([append(2, now), append(5, now + retention_ms)], [3, 6], "{copy}");
+        now += 2 * retention_ms + 1;
+        // The first response after the pause was sent before it, and has no gap.
+        assert_eq!([append(6, now), append(9, now)], [7, end], "{copy}");
+    }
+}
+
+#[test]
 fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
     for (from, remains) in [(10, None), (5, Some(5))] {
         let folder = Scratch::make().unwrap();
