@@ -161,6 +161,8 @@ struct Node {
     fetchers: Arc<Fetchers>,
     quorum: Quorum,
     services: Arc<Services>,
+    /// Keeps a separate `metadata.log.dir` locked.
+    _folders: Folders,
 }
 
 /// The parts of a node that only a broker needs.
@@ -245,6 +247,7 @@ impl Node {
             fetchers,
             quorum,
             services,
+            _folders: folders,
         })
     }
 

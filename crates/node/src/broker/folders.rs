@@ -44,13 +44,17 @@ impl Folders {
         };
         // Lock the log dirs first, so that a log dir in use is never formatted.
         drop(lock(&paths)?);
+        let lock_separate = || {
+            (!paths.contains(&metadata))
+                .then(|| lock(std::slice::from_ref(&metadata)))
+                .transpose()
+        };
+        drop(lock_separate()?);
         prepare(config, now)?;
         check_metadata_place(&paths, &metadata)?;
         // The log dirs are opened again, because formatting may have created their `meta.properties`.
         let dirs = lock(&paths)?;
-        let separate = (!paths.contains(&metadata))
-            .then(|| lock(std::slice::from_ref(&metadata)))
-            .transpose()?;
+        let separate = lock_separate()?;
         for dir in dirs.dirs() {
             let Some(why) = dir.why_unusable() else { continue };
             if dir.path() == metadata {
