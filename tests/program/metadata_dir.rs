@@ -1,6 +1,7 @@
 //! Where a node looks for its metadata log.
 
 use crate::support::{Start, TestFolder, roles};
+use std::time::Duration;
 
 #[test]
 fn a_node_does_not_start_if_the_order_of_its_log_dirs_has_changed() {
@@ -40,4 +41,32 @@ fn a_controller_that_may_have_company_does_not_lead_alone_without_committed_reco
     .unwrap();
     let refused = start().try_start().err();
     assert!(refused.is_some_and(|said| said.contains("it lacks committed records")));
+}
+
+#[test]
+fn a_separate_metadata_dir_stays_locked_while_its_node_runs() {
+    let folder = TestFolder::make();
+    let metadata = folder.join("metadata").display().to_string();
+    let start = |data| Start::on(&folder.join(data)).set("metadata.log.dir", &metadata);
+    let _running = start("one").start();
+    let refused = start("two").try_start().err();
+    assert!(refused.is_some_and(|said| said.contains("is locked by another process")));
+}
+
+/// The node has formatted the empty mount point, and would write the files of a new cluster into the real log dir.
+#[test]
+fn a_node_ends_if_another_disk_is_mounted_over_its_log_dir() {
+    let folder = TestFolder::make();
+    let [real, empty, mount] = ["real", "empty", "mount"].map(|name| folder.join(name));
+    assert!(Start::on(&real).start().stop().0);
+    std::fs::create_dir(&empty).unwrap();
+    std::os::unix::fs::symlink(&empty, &mount).unwrap();
+    let start = Start::on(&mount).set("replica.high.watermark.checkpoint.interval.ms", "1000");
+    let running = start.start();
+    let next = folder.join("next");
+    std::os::unix::fs::symlink(&real, &next).unwrap();
+    std::fs::rename(next, mount).unwrap();
+    let (_, said) = running.ended(Duration::from_secs(30));
+    // A write that is under way at that moment may fail first.
+    assert!(said.contains("all log dirs are offline"), "{said}");
 }

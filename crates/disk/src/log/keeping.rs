@@ -5,7 +5,7 @@ use crate::log::dir::{Dir, METADATA_TOPIC};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
-use crate::storage::{checkpoint, limits};
+use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::clock::ClockStep;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
@@ -124,6 +124,14 @@ impl LogDirs {
     pub fn probe(&self, dir: &Arc<Dir>) -> Option<FailedDir> {
         let error = replace(&dir.path().join(PROBE), b"\n", true).err()?;
         (!limits::is_out_of_files(&error) && dir.is_online()).then(|| self.failed(dir, error.to_string()))
+    }
+
+    /// Takes a log dir offline if its path now leads to another one, for example because a disk was mounted there too late. Files
+    /// are found by their path, so those of the other log dir would be overwritten or deleted.
+    pub fn check_identity(&self, dir: &Arc<Dir>) -> Option<FailedDir> {
+        let found = meta_properties::read(dir.path()).ok()??;
+        let is_other = found.directory_id.is_some() && dir.id().is_some() && found.directory_id != dir.id();
+        (is_other && dir.is_online()).then(|| self.failed(dir, "another log dir has taken its place".into()))
     }
 
     /// Called every 60 s and at shutdown.

@@ -1,6 +1,6 @@
-//! Notices a disk that has died or is full while nothing is written to it.
+//! Notices a disk that was mounted over a log dir, and one that has died or is full while nothing is written to it.
 //!
-//! Its replicas would stay in sync, and could be elected or be the only ones that a reassignment keeps. Kafka notices such a disk
+//! The replicas on a dead disk would stay in sync, and could be elected or be the only ones that a reassignment keeps. Kafka notices such a disk
 //! because it always writes the high watermarks. Here, unchanged checkpoints are not written, so that an idle disk may sleep.
 
 use crate::chores::housekeeping::tell_failed;
@@ -29,11 +29,13 @@ pub async fn run(
             () = sleep(pause) => {}
             _ = stop.wait_for(|stopping| *stopping) => return,
         }
-        if holds(Rule::ProbeIdleDisks) && dir.is_online() && has_replicated_partition(&hosting, &dir) {
+        if dir.is_online() {
+            let writes = holds(Rule::ProbeIdleDisks) && has_replicated_partition(&hosting, &dir);
             let (dirs, dir) = (hosting.dirs.clone(), dir.clone());
+            let probe = move || dirs.check_identity(&dir).or_else(|| writes.then(|| dirs.probe(&dir))?);
             // The broker closes its logs only after this task has ended, so that must not wait for a disk that hangs.
             let broken = tokio::select! {
-                broken = spawn_blocking(move || dirs.probe(&dir)) => broken.unwrap_or_default(),
+                broken = spawn_blocking(probe) => broken.unwrap_or_default(),
                 _ = stop.wait_for(|stopping| *stopping) => return,
             };
             tell_failed(&hosting, Vec::from_iter(broken), &failed).await;

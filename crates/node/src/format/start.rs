@@ -1,14 +1,15 @@
 //! Prepares the log dirs when a node starts. A node that is a cluster by itself formats empty log dirs, and any node
 //! accepts an additional empty one.
 //!
-//! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, or if
-//! it should hold the metadata log while other log dirs are formatted.
+//! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, if Kafka has
+//! used the others until now, or if it should hold the metadata log while other log dirs are formatted.
 
 use crate::format::error::FormatError;
 use crate::format::folders::FolderContents;
 use crate::format::plan::Plan;
 use crate::format::{World, date, folders};
 use ottla_base::config::BrokerConfig;
+use ottla_disk::log::is_from_kafka;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
@@ -81,11 +82,7 @@ fn format_all(
              format` to format the directory?)"
         )));
     }
-    if let Some(folder) = found.empty.iter().find(|folder| holds_something(Path::new(folder))) {
-        return Err(FormatError(format!(
-            "{folder}: neither empty nor a node's; name another directory in log.dirs"
-        )));
-    }
+    check_empty(found)?;
     let mut plan = Plan::of_its_own(config, world)?;
     plan.add_credentials(users)?;
     folders::format_folders(&plan, world, &mut |_| ())?;
@@ -103,6 +100,16 @@ fn is_other_machine(host: &str) -> bool {
     let is_foreign = |error: io::Error| error.kind() == io::ErrorKind::AddrNotAvailable;
     let mut addresses = (host, 0).to_socket_addrs().into_iter().flatten();
     addresses.any(|address| !address.ip().is_loopback() && UdpSocket::bind(address).is_err_and(is_foreign))
+}
+
+/// Fails if a folder that is not formatted contains other data.
+fn check_empty(found: &FolderContents) -> Result<(), FormatError> {
+    if let Some(folder) = found.empty.iter().find(|folder| holds_something(Path::new(folder))) {
+        return Err(FormatError(format!(
+            "{folder}: neither empty nor a node's; name another directory in log.dirs"
+        )));
+    }
+    Ok(())
 }
 
 /// Whether a folder contains other data. Hidden files, `lost+found` and the remains of an interrupted formatting do not
@@ -129,16 +136,21 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
     }
     // Its partitions would begin again at offset 0, and the new records would vanish once the disk is mounted.
     let known = fs::read_to_string(list_of_dirs(config)).unwrap_or_default();
-    if let Some(folder) = found
-        .empty
-        .iter()
-        .find(|folder| known.lines().any(|line| line == *folder))
-    {
+    let was_in_use = |folder: &&String| known.lines().any(|line| Path::new(line) == Path::new(folder));
+    if let Some(folder) = found.empty.iter().find(was_in_use) {
         return Err(FormatError(format!(
             "{folder} was in use and is empty now. Mount its disk, or run `ottla storage format --ignore-formatted` if \
              the disk was replaced"
         )));
     }
+    // Kafka leaves no such list.
+    if found.formatted.keys().any(|folder| is_from_kafka(Path::new(folder))) {
+        return Err(FormatError(format!(
+            "{} is not formatted. Mount its disk, or run `ottla storage format --ignore-formatted` if it is new",
+            found.empty.join(", ")
+        )));
+    }
+    check_empty(found)?;
     let configured = config.log_dirs().iter().map(String::as_str).chain([metadata]);
     let configured = Vec::from_iter(configured.flat_map(fs::canonicalize));
     let is_dropped = |line: &&str| fs::canonicalize(line).is_ok_and(|path| !configured.contains(&path));
@@ -297,8 +309,27 @@ mod tests {
         for _ in 0..2 {
             assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("was in use and is empty now")));
         }
+        assert!(run(&[], &[&one, &two.join("")]).is_err(), "with a slash at its end");
         assert_eq!(run(&[], &[&one]), Ok(None), "it was taken out of log.dirs");
         assert!(run(&[], &[&one, &two]).is_ok(), "and added as a new one");
+    }
+
+    #[test]
+    fn no_log_dir_is_added_at_the_first_start_after_kafka() {
+        let folder = Scratch::make().unwrap();
+        let [one, two] = ["one", "two"].map(|name| folder.path().join(name));
+        run(&[], &[&one]).expect("formatted");
+        fs::write(one.join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
+        assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("Mount its disk")));
+    }
+
+    #[test]
+    fn an_additional_log_dir_with_unrelated_files_is_not_formatted() {
+        let folder = Scratch::make().unwrap();
+        let [one, two] = ["one", "two"].map(|name| folder.path().join(name));
+        run(&[], &[&one]).expect("formatted");
+        fs::create_dir_all(two.join("backup-2024")).unwrap();
+        assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("neither empty nor a node's")));
     }
 
     #[test]
