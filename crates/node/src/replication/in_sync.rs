@@ -148,6 +148,13 @@ impl Partition {
         }
     }
 
+    /// Call this if other partitions have left no room for records in the response to a follower.
+    pub(super) fn had_no_room_for(&self, follower: NodeId) {
+        if let Some(leader) = &self.held().leader {
+            leader.lock().excuse(follower);
+        }
+    }
+
     /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the
     /// read. Both count only in the leader epoch `epoch`, because the follower may have truncated its log since. Returns whether
     /// it `gets_records` that it has got before.

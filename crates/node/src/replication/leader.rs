@@ -99,9 +99,9 @@ struct Follower {
 struct Progress {
     /// The highest offset that it has asked for.
     furthest: Offset,
-    /// The time of its latest fetch; `None` if the throttle has held that back.
+    /// The time of its latest fetch; `None` if that got no records because of the throttle or a full response.
     latest: Option<Uptime>,
-    /// The time between its fetches since it got that far. A follower that does not fetch may only be throttled, or restarting.
+    /// The time between its repeated fetches since it got that far. A follower that does not fetch may only be throttled, or restarting.
     stuck_ms: i64,
     /// The offset of its latest fetch, and how often in a row it has repeated that.
     repeated: (Offset, u32),
@@ -282,7 +282,11 @@ impl Leader {
                 Some(known) if reached <= known.furthest => {
                     let (before, times) = known.repeated;
                     known.repeated = (reached, if before == reached { times.saturating_add(1) } else { 0 });
-                    known.stuck_ms += known.latest.replace(now()).map_or(0, |latest| now() - latest);
+                    let waited = known.latest.replace(now()).map_or(0, |latest| now() - latest);
+                    // It may have been away before it repeats a fetch for the first time, and may have lost its latest records.
+                    if known.repeated.1 > 1 {
+                        known.stuck_ms += waited;
+                    }
                 }
                 progress => {
                     *progress = Some(Progress {
@@ -333,13 +337,18 @@ impl Leader {
                 .all(|follower| follower.progress.is_some_and(is_stuck))
     }
 
-    /// Call this if the throttle is exceeded. Returns whether it applies to this follower, whose wait then does not count as being stuck.
-    pub(crate) fn hold_back(&mut self, id: NodeId) -> bool {
+    /// Call this if records were withheld from a follower. Its wait then does not count as being stuck.
+    pub(crate) fn excuse(&mut self, id: NodeId) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
-            // One that has already fetched in vain would not get further without the throttle.
+            // One that has already fetched in vain would not get further with these records.
             let untried = follower.progress.iter_mut().filter(|known| known.stuck_ms == 0);
             untried.for_each(|known| known.latest = None);
         }
+    }
+
+    /// Call this if the throttle is exceeded. Returns whether it applies to this follower.
+    pub(crate) fn hold_back(&mut self, id: NodeId) -> bool {
+        self.excuse(id);
         !self.is_in_sync(id)
     }
 

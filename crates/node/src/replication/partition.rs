@@ -546,6 +546,9 @@ impl Partition {
         if reading.upto == Upto::LastStableOffset {
             answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);
         }
+        if let Some(id) = follower_id.filter(|_| slice.range.is_none() && from < end && !reading.at_least_one) {
+            self.had_no_room_for(id);
+        }
         let is_held_back = follower_id.is_some_and(|id| self.is_held_back(id));
         let range = slice.range.filter(|_| !is_held_back);
         if let Some(follower) = reading.follower.filter(|_| reading.reports) {

@@ -271,6 +271,21 @@ fn a_follower_may_still_join_as_long_as_it_makes_progress() {
 }
 
 #[test]
+fn a_follower_that_returns_and_fetches_records_again_is_not_stuck() {
+    for again in [&[30][..], &[10, 11, 12, 13]] {
+        let World {
+            mut leader, mut now, ..
+        } = World::new(&[1]);
+        leader.admits(2, 30, || now);
+        for offset in again {
+            now = now + LAG;
+            leader.admits(2, *offset, || now);
+        }
+        assert!(leader.late_followers(LAG).any(|id| id == 2), "{again:?}");
+    }
+}
+
+#[test]
 fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
     for (is_stuck, may_return, stays) in [(true, true, false), (false, true, true), (false, false, false)] {
         let World { mut leader, now, .. } = World::new(&[1]);
@@ -281,7 +296,7 @@ fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
             awaited: vec![2],
         };
         leader.refuse_below(vec![floor], now);
-        for (later, is_admitted) in [(0, false), (LAG, false), (LAG + 1, !stays)] {
+        for (later, is_admitted) in [(0, false), (0, false), (LAG, false), (LAG + 1, !stays)] {
             assert!(!is_stuck || leader.admits(2, 50, || now + later));
             leader.lower_floor(LAG, now + later, |_| may_return);
             assert_eq!(leader.admits(3, 10, || now + later), is_admitted);
