@@ -35,7 +35,7 @@ const SHORTEST_STALL_MS: i64 = 1_000;
 pub(super) struct FollowerMemory {
     /// How often it has begun with an empty log since it was last in sync, and with the present leader.
     pub copies_begun: AtomicU32,
-    /// When such a copy last got records. After a stall, this stays the time before it.
+    /// When the log has last grown. After a stall, this stays the time before it.
     last_copied: AtomicI64,
     /// The broker that has led last.
     pub leader: AtomicI32,
@@ -72,14 +72,18 @@ impl FollowerMemory {
         self.refusals.fetch_add(1, Ordering::Relaxed) < MOST_REFUSALS
     }
 
-    /// Call this when a copy gets records. Returns whether it has ever stood still for longer than tombstones and markers are kept.
-    fn has_stalled(&self, now: Timestamp, delete_retention_ms: i64) -> bool {
+    /// Whether a copy is under way, and has stood still for longer than tombstones and markers are kept.
+    fn has_stalled(&self, log: &Log, now: Timestamp) -> bool {
         let pause = now.saturating_sub(self.last_copied.load(Ordering::Relaxed));
-        let has_stalled = pause > delete_retention_ms.max(SHORTEST_STALL_MS);
-        if !has_stalled {
+        self.copies_begun.load(Ordering::Relaxed) > 0
+            && pause > log.settings().delete_retention_ms.max(SHORTEST_STALL_MS)
+    }
+
+    /// Call this when the log has grown.
+    fn note_progress(&self, log: &Log, now: Timestamp) {
+        if !self.has_stalled(log, now) {
             self.last_copied.store(now, Ordering::Relaxed);
         }
-        has_stalled
     }
 
     /// Each broker compacts on its own. So a new leader may have removed tombstones and markers for records that the
@@ -198,6 +202,7 @@ impl Partition {
                 return Ok(());
             }
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
+                self.as_follower.note_progress(log, now);
                 obey_flush_messages(log, now)?;
             }
             must_flush = is_unflushed_copy(held);
@@ -338,12 +343,11 @@ impl Partition {
             return Ok(false);
         }
         let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
-        let has_stalled = copies > 0 && self.as_follower.has_stalled(now, log.settings().delete_retention_ms);
         let missed = log.missed_in(&fetched.records, now);
         let has_missed = match missed {
             Missed::Nothing | Missed::Recent => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently, and has not stood still.
-            Missed::Perhaps => copies == 0 || (has_stalled && copies < MOST_COPIES),
+            Missed::Perhaps => copies == 0 || (copies < MOST_COPIES && self.as_follower.has_stalled(log, now)),
             Missed::Outcome => copies < MOST_COPIES,
         };
         let is_unexpected = held.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));

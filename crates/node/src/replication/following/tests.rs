@@ -150,6 +150,26 @@ fn a_copy_that_has_stood_still_for_longer_than_tombstones_are_kept_begins_anew()
 }
 
 #[test]
+fn responses_that_a_copy_cannot_append_do_not_count_as_progress() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    let retention_ms = partition.log().settings().delete_retention_ms;
+    let append = |records, now| {
+        let fetched = Fetched {
+            records,
+            high_watermark: 100,
+            log_start: 0,
+            hole: None,
+        };
+        partition.append_fetched(1, &fetched, now).unwrap().end
+    };
+    assert_eq!([5, 2].map(|offset| append(record_at(offset), retention_ms)), [0, 3]);
+    // A batch of a later leader epoch is not appended.
+    assert_eq!(append(record_of_epoch(3, 2), 2 * retention_ms), 3);
+    assert_eq!(append(record_at(5), 3 * retention_ms), 0);
+}
+
+#[test]
 fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
     for (from, remains) in [(10, None), (5, Some(5))] {
         let folder = Scratch::make().unwrap();
