@@ -701,6 +701,10 @@ impl Hosting {
     /// copied bytes.
     fn move_one(&self, moving: &Move, now: Timestamp) -> Result<u32, Rejection> {
         let (log, copy) = (&moving.log.log, &moving.copy.log);
+        if log.doubtful_from().is_some() && log.missing_until().is_some() {
+            // The copy would not know where records are missing, so the move waits for the repair.
+            return Ok(0);
+        }
         let committed = log.high_watermark();
         let copied = self.dirs.copy_some(moving, MOVED_AT_ONCE, now)?;
         // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the

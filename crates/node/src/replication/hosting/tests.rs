@@ -282,6 +282,25 @@ async fn about_to_move(folder: &Scratch) -> Broker {
 }
 
 #[tokio::test]
+async fn a_log_with_a_hole_is_moved_only_after_its_repair() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::start(&folder, &[("one", ONE), ("two", TWO)], ONE);
+    broker.placed().await;
+    let log = broker.hosting.dirs.get("t", 0).unwrap();
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    batch.push(0, None, Some(b"value"), &[]);
+    log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    log.advance_high_watermark(1);
+    log.doubt(1).unwrap();
+    log.note_missing_until(2).unwrap();
+    let target = folder.path().join("two");
+    broker.hosting.begin_move("t", 0, &target, 0).unwrap();
+    assert_eq!(broker.hosting.move_on(0), 0);
+    log.copy_again(0).unwrap();
+    assert!(broker.hosting.move_on(0) > 0);
+}
+
+#[tokio::test]
 async fn a_cancelled_move_is_reported_even_if_the_metadata_does_not_show_the_new_dir_yet() {
     let folder = Scratch::make().unwrap();
     let broker = about_to_move(&folder).await;
