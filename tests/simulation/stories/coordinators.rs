@@ -407,6 +407,8 @@ async fn emptied_index_returns(stage: &Stage) {
     let (name, history) = ("producer".into(), stage.history.clone());
     let producer = Transactional { name, history };
     stage.let_lead(1).await;
+    // A consumer is told of the aborted transaction only if its response begins before the marker.
+    stage.write(partition, 1).await;
     if !producer
         .abort_then_commit(partition, async {}, async {}, async {})
         .await

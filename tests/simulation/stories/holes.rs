@@ -16,6 +16,7 @@ use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, net};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -86,6 +87,12 @@ pub const ALL: &[Story] = &[
     }),
     story("deletion-beyond-hole", CLUSTER, |stage| {
         Box::pin(deletion_beyond_hole(stage))
+    }),
+    story("retention-reaches-hole", CLUSTER, |stage| {
+        Box::pin(retention_reaches_hole(stage))
+    }),
+    story("spares-are-flushed", CLUSTER, |stage| {
+        Box::pin(spares_are_flushed(stage))
     }),
     story("leader-gets-short-file", CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, halve))
@@ -493,6 +500,50 @@ async fn deletion_beyond_hole(stage: &Stage) {
     for broker in [2, 3] {
         stage.let_lead(broker).await;
         stage.judge(partition).await;
+    }
+}
+
+/// Retention would delete the segments before the hole of the last leader, which is then restarted. The hole has not expired.
+async fn retention_reaches_hole(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stop_under_load(stage, partition).await;
+    damage(stage, (3, partition), 3, remove);
+    let files = segments(&stage.cluster.folder(3).join(partition.to_string())).expect("a folder");
+    let sizes = files
+        .iter()
+        .skip(3)
+        .map(|file| file.metadata().expect("a segment").len());
+    let after_hole = sizes.sum::<u64>().to_string();
+    stage.serve_alone(3, partition).await;
+    set_config(TOPIC, NUMBERS.name, "retention.bytes", &after_hole).await;
+    sleep(Duration::from_secs(10)).await;
+    set_config(TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
+    stage.cluster.stop(3).await;
+    start_and_expect(stage, partition, &[2, 3, 4, 5, 6, 7, 8]).await;
+}
+
+/// A follower cuts a segment to copy it again. Its spare may then have the only flushed copy of these records.
+async fn spares_are_flushed(stage: &Stage) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    stage.write_sized(partition, 5, 1_000, PATIENCE).await;
+    stage.cluster.stop(2).await;
+    damage(stage, (2, partition), 0, |file| {
+        halve(file).and_then(|()| flip_bit(file))
+    });
+    stage.cluster.start(2);
+    let folder = stage.cluster.folder(2).join(partition.to_string());
+    let mut flushed_sizes = BTreeSet::new();
+    for _ in 0..2_000 {
+        sleep(Duration::from_millis(1)).await;
+        let files = disk::flushed_files(&folder).expect("a folder").into_iter();
+        let spares = files.filter(|(name, _)| name.to_string_lossy().ends_with(".spare"));
+        flushed_sizes.extend(spares.map(|(_, content)| content.len()));
+    }
+    match flushed_sizes.first() {
+        None => stage.history.wrong("the name of the spare was never flushed"),
+        Some(0) => stage.history.wrong("a power failure could empty the spare"),
+        Some(_) => {}
     }
 }
 

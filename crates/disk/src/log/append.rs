@@ -205,7 +205,7 @@ impl Log {
         let mut writer = self.writer();
         self.make_room(|| self.room_after(records.len() as u64), &mut writer)?;
         let last = self.append_copied(&mut writer, records, leader_epoch, now)?;
-        self.release_spares(&mut writer, now);
+        self.release_spares(&mut writer);
         Ok(last)
     }
 

@@ -238,6 +238,8 @@ impl Log {
         };
         let next = segments.get(index + 1).map(|next| next.base_offset);
         let until = behind.map(|entry| entry.last_offset).or(next);
+        // A marker in a gap before the slice never arrives, so the consumer would drop all later batches of its producer.
+        let from = from.max(slice.first_offset);
         aborted_between(segments, from, until.unwrap_or_else(|| self.end_offset()))
             .map_err(|error| self.as_damage_if_deleted(error))
     }

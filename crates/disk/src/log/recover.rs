@@ -52,8 +52,8 @@ pub struct Flushed {
     pub log_start: Offset,
     /// The batches below this offset were written completely, whether or not they were flushed.
     pub complete_below: Offset,
-    /// Whether the log has no gaps on purpose, so that one after an unflushed segment shows a lost write.
-    pub is_dense: bool,
+    /// The log has no gaps on purpose from the segment with this base offset on. So a gap after an unflushed one shows a lost write.
+    pub dense_from: Offset,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
     /// Whether a single zero is enough to show a lost write. Not in the metadata log, where a wrong guess would remove whole topics.
@@ -386,7 +386,7 @@ pub fn scan_all(
         };
         let mut outcome = scan(source, settings, replay)?;
         if let Some(next) = segments.get(index + 1)
-            && (outcome.is_torn() || flushed.is_dense)
+            && (outcome.is_torn() || segment.base_offset >= flushed.dense_from)
             && outcome.next_offset < next.base_offset
         {
             let rest = outcome.rest(next.base_offset);

@@ -2,7 +2,7 @@
 
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
 use crate::log::settings::LogSettings;
-use crate::log::{spares, start};
+use crate::log::start;
 use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
@@ -75,17 +75,14 @@ impl Log {
             self.roll_at(writer, end, now)?;
         }
         let segments = self.segments();
-        let (gone, kept) = segments.split_at(expendable);
-        let start = kept.first().map_or(self.end_offset(), |first| first.base_offset);
+        let start = segments
+            .get(expendable)
+            .map_or(self.end_offset(), |first| first.base_offset);
         // The log start offset moves first, so that a reader that misses a segment sees why.
         if start > self.log_start() {
             self.cut_start(writer, start)?;
         }
-        if let Some(last) = gone.last().filter(|_| self.doubtful_from().is_some()) {
-            // Records that are missing after the last deleted one may not have expired yet.
-            let is_complete = matches!(last.locate(start - 1, last.size()), Ok(Some(_)));
-            self.forget_doubt_below(if is_complete { start } else { last.base_offset })?;
-        }
+        self.forget_doubt_below(start)?;
         Ok(Some(start))
     }
 
@@ -137,7 +134,19 @@ impl Log {
             surplus -= size;
             count += 1;
         }
-        Ok(count)
+        Ok(count - usize::from(self.would_pass_hole(segments, count)))
+    }
+
+    /// Whether records may be missing right after the first `count` segments. They may not have expired, and the replica that
+    /// has them would delete them if the log start offset moved past them.
+    fn would_pass_hole(&self, segments: &[Arc<Segment>], count: usize) -> bool {
+        let Some(last) = segments.iter().take(count).next_back() else {
+            return false;
+        };
+        let start = segments.get(count).map_or(self.end_offset(), |next| next.base_offset);
+        self.doubtful_from().is_some()
+            && start > self.log_start()
+            && !matches!(last.locate(start - 1, last.size()), Ok(Some(_)))
     }
 
     /// Only these count towards `retention.bytes`. The others may be truncated, and nothing would bring back what was deleted for them.
@@ -161,11 +170,13 @@ impl Log {
 
     /// Whether files are waiting for their deletion delay.
     pub(crate) fn awaits_deletion(&self) -> bool {
-        !self.writer().set_aside.is_empty()
+        let writer = self.writer();
+        !writer.set_aside.is_empty() || !writer.spares.passed.is_empty()
     }
 
     /// Removes files whose deletion delay has passed.
     pub fn delete_expired_files(&self, now: Timestamp) -> io::Result<usize> {
+        self.delete_passed_spares(now);
         let due: Vec<_> = {
             let mut writer = self.writer();
             let (due, later) = std::mem::take(&mut writer.set_aside)
@@ -174,11 +185,6 @@ impl Log {
             writer.set_aside = later;
             due
         };
-        // A spare may have the only flushed copy of its records. A flush that fails because of the disk takes the log offline.
-        if due.iter().any(|(_, path)| spares::is_spare(path)) && self.flush(self.end_offset(), now).is_err() {
-            self.writer().set_aside.extend(due);
-            return Ok(0);
-        }
         for (_, path) in &due {
             remove_if_there(path)?;
         }

@@ -7,7 +7,7 @@
 use crate::log::replica::{ActiveProducer, Log, Writer, segment_of};
 use crate::storage::folder::{DELETED, SPARE, TXN_INDEX, file_name};
 use crate::storage::limits::disk_space;
-use crate::storage::replace::{remove_if_there, with_suffix};
+use crate::storage::replace::{remove_if_there, sync_file, sync_folder, with_suffix};
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::{self, AbortedTxn};
@@ -64,6 +64,8 @@ impl Room {
 pub(crate) struct Spares {
     /// The offsets that each file may provide.
     pub files: Vec<Range<Offset>>,
+    /// The files that the copy has passed. They are deleted once it is flushed.
+    pub(super) passed: Vec<Range<Offset>>,
     /// The log end offset at which they were last searched, and why. A search may read a whole file, so it is not repeated.
     searched_at: Option<(Offset, Undelivered)>,
     stopped_at: Option<Bookmark>,
@@ -163,11 +165,6 @@ pub(super) fn parse(base: Offset, suffix: &str) -> Option<Range<Offset>> {
     Some(base..suffix.strip_prefix('.')?.strip_suffix(SPARE)?.parse().ok()?)
 }
 
-/// Whether this file is a spare segment or its transaction index.
-pub(super) fn is_spare(path: &Path) -> bool {
-    path.to_string_lossy().ends_with(SPARE)
-}
-
 impl Log {
     /// Like `truncate_to`, for records that will be fetched again. They are kept as spares.
     pub fn truncate_to_copy(&self, from: Offset, now: Timestamp) -> Result<(), Rejection> {
@@ -183,17 +180,28 @@ impl Log {
 
     /// Keeps the records from `from` on, before the log is truncated to `cut`. If a spare cannot be made, the log is copied without it.
     fn keep_spares(&self, from: Offset, cut: Offset, now: Timestamp) {
-        // A spare that is about to be deleted may have the name of a new one.
-        let _ = self.delete_expired_files(now);
+        // A spare that is about to be deleted may have the name of a new one. Those that cannot be deleted yet are used again.
+        self.delete_passed_spares(now);
+        {
+            let spares = &mut self.writer().spares;
+            spares.files.append(&mut spares.passed);
+        }
         let (segments, log_end) = (self.segments(), self.end_offset());
+        let missing = self.missing_segments.lock().clone();
         for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, from)) {
-            let end = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
+            let next = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
+            // Otherwise a hole of this log would look like a gap that compaction has left at the end of the spare.
+            let hole = missing.range(segment.base_offset + 1..).next();
+            let end = hole.map_or(next, |hole| next.min(*hole));
             if end <= from.max(segment.base_offset) || !holds(Rule::KeepSpares) {
                 continue;
             }
             if let Err(error) = self.keep_spare(segment, from..end, cut) {
                 warn!("{} cannot be kept as a spare: {error}", segment.log_path().display());
             }
+        }
+        if let Err(error) = sync_folder(&self.path()) {
+            warn!("{}: a power failure may take its spares: {error}", self.name);
         }
         let spares = &mut self.writer().spares;
         (spares.searched_at, spares.stopped_at) = (None, None);
@@ -384,8 +392,9 @@ impl Log {
             for file in files.iter().filter(|offsets| offsets.end > end) {
                 self.append_from(file, 0, Wanted::Below(Offset::MAX), leader_epoch, now);
                 // The disk may not have room for all of them twice.
-                self.release_spares(&mut self.writer(), now);
-                self.guarded(self.delete_expired_files(now))?;
+                self.release_spares(&mut self.writer());
+                self.delete_passed_spares(now);
+                self.usable()?;
             }
             Ok(())
         })
@@ -559,13 +568,24 @@ impl Log {
     }
 
     /// Has the spares deleted whose records are all in the log again.
-    pub(super) fn release_spares(&self, writer: &mut Writer, now: Timestamp) {
+    pub(super) fn release_spares(&self, writer: &mut Writer) {
         let is_copied = |offsets: &mut Range<Offset>| offsets.end <= self.end_offset();
         for offsets in writer.spares.files.extract_if(.., is_copied) {
-            writer
-                .set_aside
-                .extend(self.spare_paths(&offsets).map(|path| (now, path)));
+            writer.spares.passed.push(offsets);
             self.place.attention.notify_one();
+        }
+    }
+
+    /// Flushes the log first, because a spare may have the only flushed copy of its records. If that fails, the spares stay.
+    pub(super) fn delete_passed_spares(&self, now: Timestamp) {
+        if self.writer().spares.passed.is_empty() || self.flush(self.end_offset(), now).is_err() {
+            return;
+        }
+        // The lock is held while the files are removed, so that no new spare gets one of their names meanwhile.
+        let passed = &mut self.writer().spares.passed;
+        let is_flushed = |offsets: &mut Range<Offset>| offsets.end.min(self.end_offset()) <= self.recovery_point();
+        for offsets in passed.extract_if(.., is_flushed) {
+            self.remove_spare(&offsets);
         }
     }
 
@@ -628,13 +648,15 @@ fn next_intact(
     }
 }
 
-/// The copy gets its name only when it is complete. A start removes an incomplete one.
+/// The copy gets its name only when it is complete and flushed. A start removes an incomplete one.
 fn copy_part(from: &Path, bytes: Range<u64>, to: &Path) -> io::Result<()> {
     crash_point::before_opening()?;
     let mut source = File::open(from)?;
     source.seek(SeekFrom::Start(bytes.start))?;
     let mut part = source.take(bytes.end.saturating_sub(bytes.start));
     let incomplete = with_suffix(to, DELETED);
-    let copied = io::copy(&mut part, &mut File::create(&incomplete)?).and_then(|_| fs::rename(&incomplete, to));
+    let copied = io::copy(&mut part, &mut File::create(&incomplete)?)
+        .and_then(|_| sync_file(&incomplete))
+        .and_then(|()| fs::rename(&incomplete, to));
     copied.inspect_err(|_| drop(remove_if_there(&incomplete)))
 }

@@ -365,8 +365,8 @@ impl Segment {
         Ok(next.is_some_and(|next| next.base_offset < header.next_offset()))
     }
 
-    /// Marks the damaged bytes at `offset`, so that readers get an error there. Everything before `offset` must be
-    /// readable. Returns the offset of the next intact batch, or `until` if none follows in this segment.
+    /// Marks the damaged bytes at `offset`, so that readers get an error there. A damaged header shortly before it may be
+    /// the cause, and is marked at its own offsets. Returns the offset of the next intact batch, or `until` if none follows in this segment.
     pub fn fence(&self, offset: Offset, until: Offset) -> io::Result<Offset> {
         let (file, end, known) = (self.file()?, self.size(), self.damage());
         let start = self.start_of_walk(&file, offset - 1)?;
@@ -395,17 +395,19 @@ impl Segment {
                     }
                 }
                 Scanned::Batch { position, .. } | Scanned::Broken { position } => {
-                    scan.skip_to(position, next_offset.max(offset));
+                    scan.skip_to(position, next_offset);
                     scan.pass_bad_batch(Offset::MAX)?;
                     let next = if scan.resynchronize()? { scan.peek()? } else { None };
                     let damage = Damage {
                         from: position,
                         to: next.map_or(end, |_| scan.position()),
-                        first_offset: offset,
+                        first_offset: next_offset.min(offset),
                         next_offset: next.map_or(until, |next| next.base_offset),
                     };
                     self.damage.write().push(damage);
-                    return Ok(damage.next_offset);
+                    if next.is_none() || damage.next_offset > offset {
+                        return Ok(damage.next_offset);
+                    }
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, TOPIC_ID, World, batch_of, marker, transactional, unverified};
-use crate::log::{How, Log, LogLocation};
+use crate::log::{How, Log, LogLocation, Undelivered};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
@@ -242,6 +242,53 @@ fn consumers_of_an_only_replica_get_past_flushed_records_of_which_nothing_is_lef
     world.fill(1);
     assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 6]);
     assert!(world.log.has_lost_records());
+}
+
+#[test]
+fn a_consumer_is_not_told_of_an_aborted_transaction_whose_marker_lies_in_the_gap_that_it_skips() {
+    let mut world = World::new();
+    world.fill(1);
+    let size = world.log.size();
+    world.append(&transactional(7, 0, 0)).unwrap();
+    world
+        .log
+        .append(&marker(7, 0, false), &How::coordinator(0), NOW)
+        .unwrap();
+    let end = world.log.end_offset();
+    let file = File::options().write(true).open(world.path("00000000000000000000.log"));
+    file.unwrap().set_len(size).unwrap();
+    world.reopen(false, Known::flushed_to(end, end));
+    world.append(&transactional(8, 0, 0)).unwrap();
+    world
+        .log
+        .append(&marker(8, 0, false), &How::coordinator(0), NOW)
+        .unwrap();
+    let slice = world.log.read(1, 1_000, true, world.log.end_offset()).unwrap();
+    let aborted = world.log.aborted_in(&slice, 1).unwrap();
+    assert_eq!(Vec::from_iter(aborted.iter().map(|txn| txn.producer_id)), [8]);
+}
+
+#[test]
+fn an_only_replica_of_a_compacted_log_ends_where_an_unflushed_segment_has_lost_its_last_batch() {
+    for (flushed_segments, end) in [(0, 3), (1, 3), (2, 5)] {
+        let mut world = compacted();
+        let mut size = 0;
+        for segment in 0..2 {
+            world.put("a", Some("value"));
+            size = world.log.segments()[segment].size();
+            world.put("b", Some("value"));
+            world.log.roll(NOW).unwrap();
+            if segment < flushed_segments {
+                world.log.flush(world.log.end_offset(), NOW).unwrap();
+            }
+        }
+        world.put("c", Some("value"));
+        let file = File::options().write(true).open(world.path("00000000000000000002.log"));
+        file.unwrap().set_len(size).unwrap();
+        // Without the checkpoint, only the list of segments tells that a gap may come from compaction.
+        world.reopen(false, Known::flushed_to(0, 0));
+        assert_eq!(world.log.end_offset(), end, "{flushed_segments}");
+    }
 }
 
 #[test]
@@ -684,7 +731,8 @@ fn retention_ends_the_doubt_about_a_hole_only_if_later_records_have_expired() {
     world.set(|settings| settings.retention_bytes = last_size);
     world.log.lead(NOW);
     world.log.apply_retention(NOW).unwrap();
-    assert!(world.log.log_start() > hole);
+    // After a restart, followers would delete everything below the log start offset.
+    assert!(world.log.log_start() <= hole);
     assert_eq!(world.log.doubtful_from(), Some(hole));
     world.set(|settings| settings.retention_ms = 1);
     world.log.apply_retention(NOW + 10).unwrap();
@@ -820,6 +868,44 @@ fn a_flipped_bit_in_a_base_offset_is_neither_copied_nor_skipped() {
     assert!(log.read(2, 1, true, COUNT).is_err_and(|error| error.is_damage()));
     assert_eq!(log.fence(2).unwrap(), 3);
     assert_eq!(log.read(3, 1, true, COUNT).unwrap().first_offset, 3);
+}
+
+#[test]
+fn damage_that_is_found_from_a_later_gap_is_fenced_off_at_its_own_offsets() {
+    let mut world = compacted();
+    for key in ["a", "b", "c", "d"] {
+        world.put(key, Some("value"));
+    }
+    world.log.roll(NOW).unwrap();
+    world.put("d", Some("value"));
+    world.set(|settings| settings.segment_bytes = 300);
+    world.roll_and_clean();
+    let second = world.all_batches()[0].len() as u64;
+    let file = File::options().write(true).open(world.path("00000000000000000000.log"));
+    // The base offset 1 becomes 0.
+    file.unwrap().write_all_at(&[0], second + 7).unwrap();
+    assert_eq!(world.log.fence(3).unwrap(), 4);
+    assert!(world.read_from(1).is_err_and(|error| error.is_damage()));
+    assert_eq!(world.read_from(2).unwrap(), [2, 4]);
+}
+
+#[test]
+fn a_follower_does_not_pass_its_own_hole_when_it_goes_from_one_spare_to_the_next() {
+    let mut world = compacted();
+    for key in 0..60 {
+        world.put(&format!("key-{key}"), Some("a value of some length"));
+    }
+    world.log.flush(world.log.end_offset(), NOW).unwrap();
+    let lost = world.log.segments()[1].base_offset;
+    std::fs::remove_file(world.path(&format!("{lost:020}.log"))).unwrap();
+    let known = Known {
+        replicated: true,
+        ..Known::flushed_to(60, 60)
+    };
+    world.reopen(false, known);
+    world.log.copy_again(NOW).unwrap();
+    while world.log.append_spare(Undelivered::Unknown, 0, NOW) {}
+    assert_eq!(world.log.end_offset(), lost);
 }
 
 #[test]

@@ -112,7 +112,8 @@ fn a_spare_is_deleted_only_after_its_copy_is_flushed() {
     let (world, _) = cut_log();
     assert!(world.log.append_spare(Undelivered::Below(PER_SEGMENT), 0, NOW));
     world.log.append_as_follower(&Bytes::new(), 0, NOW).unwrap();
-    assert!(world.log.delete_expired_files(NOW).unwrap() > 0);
+    world.log.delete_expired_files(NOW).unwrap();
+    assert!(!world.path("00000000000000000001.5.spare").exists());
     assert_eq!(world.log.recovery_point(), PER_SEGMENT);
 }
 
