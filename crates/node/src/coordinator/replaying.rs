@@ -84,6 +84,16 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
         let read = log.read(next, CHUNK_BYTES, true, end);
         match read.and_then(|slice| Ok((slice.bytes()?, slice))) {
             Ok((bytes, slice)) => {
+                if slice.first_offset > next {
+                    // Nothing may be left of an ABORT marker. A committed transaction ends with its marker, which compaction keeps.
+                    for (producer, first) in open.clone() {
+                        let ended = outcome(&log, (producer, first), slice.first_offset);
+                        if ended.map_err(|error| error.to_string())? == Some(false) {
+                            apply(next, Event::Ended(producer, false));
+                            open.remove(&producer);
+                        }
+                    }
+                }
                 // A flipped bit in an offset must not make the replay skip segments.
                 let limit = slice.next_segment().unwrap_or(end);
                 // Nothing after a damaged batch is used, because its length may be wrong.
@@ -209,7 +219,7 @@ mod tests {
     use ottla_base::system::Scratch;
     use ottla_base::types::Uuid;
     use ottla_decisions::group::Groups;
-    use ottla_disk::log::{LogLocation, LogSettings};
+    use ottla_disk::log::{LogLocation, LogSettings, OpenHow};
     use std::sync::Arc;
 
     #[test]
@@ -237,52 +247,99 @@ mod tests {
         }
     }
 
+    fn spec(base_offset: Offset, producer_id: ProducerId) -> BatchSpec {
+        BatchSpec {
+            base_offset,
+            producer_id,
+            producer_epoch: 0,
+            base_sequence: 0,
+            transactional: true,
+            ..BatchSpec::default()
+        }
+    }
+
+    fn append_record(log: &Log, offset: Offset, producer: ProducerId) {
+        let mut batch = BatchBuilder::new(spec(offset, producer));
+        batch.push(0, None, None, &[]);
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    }
+
+    fn append_marker(log: &Log, offset: Offset, producer: ProducerId, commit: bool) {
+        let marker = EndMarker {
+            commit,
+            coordinator_epoch: 0,
+            timestamp: 0,
+        };
+        log.append_as_follower(&marker.batch(spec(offset, producer)), 0, 0)
+            .unwrap();
+    }
+
+    /// The producers whose transactions end when this log is replayed, and whether they are committed.
+    fn ended_in(log: Log) -> Vec<(ProducerId, bool)> {
+        let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers);
+        let mut ended = Vec::new();
+        let note = |_, event: Event<'_, <Groups as Machine>::Record>| {
+            if let Event::Ended(producer, committed) = event {
+                ended.push((producer, committed));
+            }
+        };
+        replay(&partition, note).unwrap();
+        ended
+    }
+
+    fn empty_log(folder: &Scratch) -> Log {
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        Log::create(place, Arc::default(), 0).unwrap()
+    }
+
     #[test]
     fn a_transaction_ends_as_it_did_even_if_its_marker_is_damaged() {
         for (commit, goes_on) in [(true, false), (false, false), (true, true), (false, true)] {
             let folder = Scratch::make().unwrap();
-            let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
-            let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
-            let spec = |base_offset, producer_id| BatchSpec {
-                base_offset,
-                producer_id,
-                producer_epoch: 0,
-                base_sequence: 0,
-                transactional: true,
-                ..BatchSpec::default()
-            };
+            let log = empty_log(&folder);
             // The transaction of producer 6 stays open.
-            for (offset, producer) in [(0, 6), (1, 7)] {
-                let mut batch = BatchBuilder::new(spec(offset, producer));
-                batch.push(0, None, None, &[]);
-                log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
-            }
-            let marker = EndMarker {
-                commit,
-                coordinator_epoch: 0,
-                timestamp: 0,
-            };
-            log.append_as_follower(&marker.batch(spec(2, 7)), 0, 0).unwrap();
+            append_record(&log, 0, 6);
+            append_record(&log, 1, 7);
+            append_marker(&log, 2, 7, commit);
             let marker_end = log.size() as usize;
             if goes_on {
-                let mut batch = BatchBuilder::new(spec(3, 7));
-                batch.push(0, None, None, &[]);
-                log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+                append_record(&log, 3, 7);
             }
             let path = log.path().join("00000000000000000000.log");
             let mut bytes = std::fs::read(&path).unwrap();
             bytes[marker_end - 1] ^= 1;
             std::fs::write(path, bytes).unwrap();
-            let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
-            let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
-            let mut ended = Vec::new();
-            let note = |_, event: Event<'_, <Groups as Machine>::Record>| {
-                if let Event::Ended(producer, committed) = event {
-                    ended.push((producer, committed));
-                }
-            };
-            replay(&partition, note).unwrap();
-            assert_eq!(ended, [(7, commit)]);
+            assert_eq!(ended_in(log), [(7, commit)]);
         }
+    }
+
+    #[test]
+    fn a_transaction_stays_aborted_if_nothing_is_left_of_its_marker() {
+        let folder = Scratch::make().unwrap();
+        let log = empty_log(&folder);
+        append_record(&log, 0, 7);
+        let size = log.size();
+        append_marker(&log, 1, 7, false);
+        let file = std::fs::File::options()
+            .write(true)
+            .open(log.path().join("00000000000000000000.log"));
+        file.unwrap().set_len(size).unwrap();
+        let how = OpenHow {
+            clean: false,
+            recovery_point: 2,
+            log_start: 0,
+            high_watermark: 2,
+            replicated: false,
+            extent_at_stop: None,
+            is_own: true,
+            is_foreign: false,
+            cleaned_to: None,
+            now: 0,
+        };
+        let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
+        let (log, _) = Log::open(place, log.settings(), &how).unwrap();
+        append_record(&log, 2, 8);
+        assert_eq!(ended_in(log), [(7, false)]);
     }
 }
