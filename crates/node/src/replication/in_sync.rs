@@ -151,7 +151,7 @@ impl Partition {
     /// Call this if other partitions have left no room for records in the response to a follower.
     pub(super) fn had_no_room_for(&self, follower: NodeId) {
         if let Some(leader) = &self.held().leader {
-            leader.lock().excuse(follower);
+            leader.lock().had_no_room_for(follower, || self.brokers.now());
         }
     }
 

@@ -71,7 +71,7 @@ struct Floors {
     has_warned: bool,
     /// When a follower last made progress from there, or had reached the end of the log.
     heard: Uptime,
-    /// The highest offset that was fetched, and when that was for the first time.
+    /// The highest offset that was fetched, and since when it could have got further.
     furthest: (Offset, Uptime),
 }
 
@@ -337,12 +337,24 @@ impl Leader {
                 .all(|follower| follower.progress.is_some_and(is_stuck))
     }
 
-    /// Call this if records were withheld from a follower. Its wait then does not count as being stuck.
-    pub(crate) fn excuse(&mut self, id: NodeId) {
-        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
-            // One that has already fetched in vain would not get further with these records.
-            let untried = follower.progress.iter_mut().filter(|known| known.stuck_ms == 0);
-            untried.for_each(|known| known.latest = None);
+    /// Call this if records were withheld from a follower. Its wait then does not count as being stuck. Returns `false` if it has
+    /// already fetched in vain, because it would not get further with these records.
+    fn excuse(&mut self, id: NodeId) -> bool {
+        let follower = self.followers.iter_mut().find(|follower| follower.id == id);
+        let progress = follower.and_then(|follower| follower.progress.as_mut());
+        let Some(untried) = progress.filter(|known| known.stuck_ms == 0) else {
+            return false;
+        };
+        untried.latest = None;
+        true
+    }
+
+    /// Call this if other partitions have filled the response to a follower. Its turn will come, so clients keep waiting for it.
+    pub(crate) fn had_no_room_for(&mut self, id: NodeId, now: impl Fn() -> Uptime) {
+        if self.excuse(id)
+            && let Some(floors) = &mut self.floors
+        {
+            floors.furthest.1 = now();
         }
     }
 

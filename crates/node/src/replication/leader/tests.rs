@@ -286,6 +286,26 @@ fn a_follower_that_returns_and_fetches_records_again_is_not_stuck() {
 }
 
 #[test]
+fn clients_keep_waiting_for_a_follower_whose_responses_are_filled_by_other_partitions() {
+    let World {
+        mut leader, mut now, ..
+    } = World::new(&[1]);
+    let floor = Floor {
+        offset: 50,
+        hole_end: 40,
+        ..Floor::default()
+    };
+    leader.refuse_below(vec![floor], now);
+    for _ in 0..5 {
+        now = now + LAG / 2;
+        leader.admits(2, 50, || now);
+        leader.had_no_room_for(2, || now);
+    }
+    assert!(leader.expects_followers(LAG, now));
+    assert!(leader.late_followers(LAG).any(|id| id == 2));
+}
+
+#[test]
 fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
     for (is_stuck, may_return, stays) in [(true, true, false), (false, true, true), (false, false, false)] {
         let World { mut leader, now, .. } = World::new(&[1]);
