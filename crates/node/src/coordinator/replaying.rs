@@ -147,8 +147,13 @@ fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offse
     }
     let fence = || log.fence(offset).map_err(|error| error.to_string());
     // A broken header is fenced off before the wait, because a follower's fetch of later records may have to pass it. A batch with
-    // a wrong checksum must still be sent, because followers look it up in their spares.
-    if partition.role().leads && matches!(log.read(offset, 1, true, Offset::MAX), Err(ReadError::Corrupt)) {
+    // only a wrong checksum must still be sent, because followers look it up in their spares.
+    let is_broken = |offset| matches!(log.read(offset, 1, true, Offset::MAX), Err(ReadError::Corrupt));
+    let is_next_broken = || {
+        log.header_at(offset)
+            .is_some_and(|header| is_broken(header.next_offset()))
+    };
+    if partition.role().leads && (is_broken(offset) || is_next_broken()) {
         fence()?;
     }
     let consequence = if !partition.has_enough_in_sync() || partition.expects_followers() {
@@ -219,6 +224,7 @@ mod tests {
     use ottla_base::system::Scratch;
     use ottla_base::types::Uuid;
     use ottla_decisions::group::Groups;
+    use ottla_decisions::metadata;
     use ottla_disk::log::{LogLocation, LogSettings, OpenHow};
     use std::sync::Arc;
 
@@ -245,6 +251,26 @@ mod tests {
             let replayed = replay(&partition, |_, _: Event<'_, <Groups as Machine>::Record>| {});
             assert_eq!((replayed.is_ok(), log.recovery_point()), (can_flush, can_flush.into()));
         }
+    }
+
+    const FIRST_SEGMENT: &str = "00000000000000000000.log";
+
+    /// Opens the files of an only replica again, which was flushed up to `end`.
+    fn reopen(log: &Log, clean: bool, end: Offset) -> Log {
+        let how = OpenHow {
+            clean,
+            recovery_point: end,
+            log_start: 0,
+            high_watermark: end,
+            replicated: false,
+            extent_at_stop: None,
+            is_own: true,
+            is_foreign: false,
+            cleaned_to: None,
+            now: 0,
+        };
+        let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
+        Log::open(place, log.settings(), &how).unwrap().0
     }
 
     fn spec(base_offset: Offset, producer_id: ProducerId) -> BatchSpec {
@@ -306,12 +332,29 @@ mod tests {
             if goes_on {
                 append_record(&log, 3, 7);
             }
-            let path = log.path().join("00000000000000000000.log");
+            let path = log.path().join(FIRST_SEGMENT);
             let mut bytes = std::fs::read(&path).unwrap();
             bytes[marker_end - 1] ^= 1;
             std::fs::write(path, bytes).unwrap();
             assert_eq!(ended_in(log), [(7, commit)]);
         }
+    }
+
+    #[test]
+    fn a_broken_header_after_a_wrong_checksum_is_fenced_off_before_the_leader_waits_for_followers() {
+        let folder = Scratch::make().unwrap();
+        let log = empty_log(&folder);
+        (0..4).for_each(|offset| append_record(&log, offset, 7));
+        let (path, size) = (log.path().join(FIRST_SEGMENT), log.size() as usize / 4);
+        let log = Arc::new(reopen(&log, true, 4));
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[2 * size - 5..2 * size + 30].fill(0);
+        std::fs::write(path, bytes).unwrap();
+        let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+        partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1]));
+        assert!(skip_damage(&partition, &log, 1).is_err_and(|why| why.contains("waits")));
+        assert_eq!(log.read(3, 1, true, 4).unwrap().first_offset, 3);
     }
 
     #[test]
@@ -323,22 +366,9 @@ mod tests {
         append_marker(&log, 1, 7, false);
         let file = std::fs::File::options()
             .write(true)
-            .open(log.path().join("00000000000000000000.log"));
+            .open(log.path().join(FIRST_SEGMENT));
         file.unwrap().set_len(size).unwrap();
-        let how = OpenHow {
-            clean: false,
-            recovery_point: 2,
-            log_start: 0,
-            high_watermark: 2,
-            replicated: false,
-            extent_at_stop: None,
-            is_own: true,
-            is_foreign: false,
-            cleaned_to: None,
-            now: 0,
-        };
-        let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
-        let (log, _) = Log::open(place, log.settings(), &how).unwrap();
+        let log = reopen(&log, false, 2);
         append_record(&log, 2, 8);
         assert_eq!(ended_in(log), [(7, false)]);
     }
