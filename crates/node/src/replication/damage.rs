@@ -172,6 +172,13 @@ impl Partition {
         self.held().expects_followers(&self.brokers)
     }
 
+    /// Whether the log lacks records that another replica may have, or is being copied again and still has spares ahead of it.
+    pub(super) fn is_being_repaired(&self) -> bool {
+        let log = self.log();
+        let has_hole = log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until());
+        self.has_other_replicas() && (has_hole || (!self.role().leads && log.end_of_spares().is_some()))
+    }
+
     /// A follower that may have what is damaged here, but has had no chance yet to join the ISR.
     pub(crate) fn awaited_follower(&self) -> Option<NodeId> {
         let held = self.held();

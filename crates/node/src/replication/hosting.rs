@@ -701,8 +701,12 @@ impl Hosting {
     /// copied bytes.
     fn move_one(&self, moving: &Move, now: Timestamp) -> Result<u32, Rejection> {
         let (log, copy) = (&moving.log.log, &moving.copy.log);
-        if log.doubtful_from().is_some() && log.missing_until().is_some() {
-            // The copy would not know where records are missing, so the move waits for the repair.
+        let partition = self.replicas.get(log.topic_id(), log.partition());
+        if partition
+            .as_ref()
+            .is_some_and(|partition| partition.is_being_repaired())
+        {
+            // The copy would neither know where records are missing, nor have the spares.
             return Ok(0);
         }
         let committed = log.high_watermark();
@@ -717,7 +721,7 @@ impl Hosting {
         if let Copied::Bytes(bytes) = copied {
             return Ok(bytes);
         }
-        let Some(partition) = self.replicas.get(log.topic_id(), log.partition()) else {
+        let Some(partition) = partition else {
             return Ok(0);
         };
         let (replica, directory) = ((partition.topic_id, partition.index), moving.copy.dir.id());

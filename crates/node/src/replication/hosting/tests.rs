@@ -289,14 +289,19 @@ async fn a_log_with_a_hole_is_moved_only_after_its_repair() {
     let log = broker.hosting.dirs.get("t", 0).unwrap();
     let mut batch = BatchBuilder::new(BatchSpec::default());
     batch.push(0, None, Some(b"value"), &[]);
-    log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    let batch = batch.finish(Compression::NONE);
+    log.append_as_follower(&batch, 0, 0).unwrap();
     log.advance_high_watermark(1);
-    log.doubt(1).unwrap();
-    log.note_missing_until(2).unwrap();
+    log.doubt(0).unwrap();
+    log.note_missing_until(1).unwrap();
     let target = folder.path().join("two");
     broker.hosting.begin_move("t", 0, &target, 0).unwrap();
     assert_eq!(broker.hosting.move_on(0), 0);
     log.copy_again(0).unwrap();
+    broker.hosting.move_on(0);
+    assert_eq!(broker.placed().await, [], "its spare would be lost");
+    log.append_as_follower(&batch, 0, 0).unwrap();
+    log.advance_high_watermark(1);
     assert!(broker.hosting.move_on(0) > 0);
 }
 
