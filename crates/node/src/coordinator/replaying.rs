@@ -87,8 +87,8 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 if slice.first_offset > next {
                     // Nothing may be left of an ABORT marker. A committed transaction ends with its marker, which compaction keeps.
                     for (producer, first) in open.clone() {
-                        let ended = outcome(&log, (producer, first), slice.first_offset);
-                        if ended.map_err(|error| error.to_string())? == Some(false) {
+                        // Most gaps come from compaction, so an index that cannot be read must not stop the replay.
+                        if matches!(outcome(&log, (producer, first), slice.first_offset), Ok(Some(false))) {
                             apply(next, Event::Ended(producer, false));
                             open.remove(&producer);
                         }
@@ -357,10 +357,9 @@ mod tests {
         assert_eq!(log.read(3, 1, true, 4).unwrap().first_offset, 3);
     }
 
-    #[test]
-    fn a_transaction_stays_aborted_if_nothing_is_left_of_its_marker() {
-        let folder = Scratch::make().unwrap();
-        let log = empty_log(&folder);
+    /// A log with a gap in which the ABORT marker of producer 7 was.
+    fn without_abort_marker(folder: &Scratch) -> Log {
+        let log = empty_log(folder);
         append_record(&log, 0, 7);
         let size = log.size();
         append_marker(&log, 1, 7, false);
@@ -370,6 +369,21 @@ mod tests {
         file.unwrap().set_len(size).unwrap();
         let log = reopen(&log, false, 2);
         append_record(&log, 2, 8);
-        assert_eq!(ended_in(log), [(7, false)]);
+        log
+    }
+
+    #[test]
+    fn a_transaction_stays_aborted_if_nothing_is_left_of_its_marker() {
+        let folder = Scratch::make().unwrap();
+        assert_eq!(ended_in(without_abort_marker(&folder)), [(7, false)]);
+    }
+
+    #[test]
+    fn a_damaged_transaction_index_does_not_stop_the_replay_at_a_gap() {
+        let folder = Scratch::make().unwrap();
+        let log = without_abort_marker(&folder);
+        std::fs::write(log.path().join(FIRST_SEGMENT).with_extension("txnindex"), [0xff; 34]).unwrap();
+        assert!(log.aborted_transactions(0, 1).is_err());
+        assert_eq!(ended_in(log), []);
     }
 }
