@@ -44,6 +44,13 @@ fn a_controller_that_may_have_company_does_not_lead_alone_without_committed_reco
 }
 
 #[test]
+fn a_new_node_may_keep_its_metadata_in_a_subfolder_of_its_log_dir() {
+    let folder = TestFolder::make();
+    let start = Start::on(folder.path()).set("metadata.log.dir", &folder.join("metadata").display().to_string());
+    assert!(start.start().stop().0);
+}
+
+#[test]
 fn a_separate_metadata_dir_stays_locked_while_its_node_runs() {
     let folder = TestFolder::make();
     let metadata = folder.join("metadata").display().to_string();

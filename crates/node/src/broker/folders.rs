@@ -49,7 +49,10 @@ impl Folders {
                 .then(|| lock(std::slice::from_ref(&metadata)))
                 .transpose()
         };
-        drop(lock_separate()?);
+        // Locking would create the folder, which may lie in a log dir that has to be empty.
+        if metadata.exists() {
+            drop(lock_separate()?);
+        }
         prepare(config, now)?;
         check_metadata_place(&paths, &metadata)?;
         // The log dirs are opened again, because formatting may have created their `meta.properties`.
