@@ -643,17 +643,17 @@ impl Opening<'_> {
         .producers(snapshots)
     }
 
-    /// See `Flushed::dense_from`. The last segment of the list was still active at the latest flush, so it was never compacted. A
-    /// follower may have copied gaps into it.
-    fn dense_from(&self) -> Offset {
-        match &self.listed {
-            _ if !self.how.is_own => Offset::MAX,
-            _ if !self.was_compacted() => Offset::MIN,
-            _ if self.how.replicated => Offset::MAX,
+    /// See `Flushed::uncompacted_from`. The last segment of the list was still active at the latest flush.
+    fn uncompacted_from(&self) -> Offset {
+        let by_list = match &self.listed {
+            // A follower may have copied gaps.
+            _ if !self.how.is_own || self.how.replicated => Offset::MAX,
             Some(listed) => listed.keys().next_back().copied().unwrap_or(Offset::MAX),
-            None if self.has_segment_list || self.how.cleaned_to.is_some() => Offset::MAX,
-            None => Offset::MIN,
-        }
+            None if self.has_segment_list => Offset::MAX,
+            None => 0,
+        };
+        // Kafka may have compacted the log since the list was written.
+        by_list.max(self.how.cleaned_to.unwrap_or(0))
     }
 
     /// Scans the segments from index `first` on, notes any loss, and only then repairs the files. Returns the log end
@@ -670,7 +670,8 @@ impl Opening<'_> {
             recovery_point,
             log_start: needed_from,
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
-            dense_from: self.dense_from(),
+            is_dense: self.how.is_own && !self.was_compacted(),
+            uncompacted_from: self.uncompacted_from(),
             lost_power: self.how.lost_power(),
             suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,
             ignores_epochs: !self.how.replicated && !self.settings.is_metadata_log,

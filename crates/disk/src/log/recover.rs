@@ -52,8 +52,11 @@ pub struct Flushed {
     pub log_start: Offset,
     /// The batches below this offset were written completely, whether or not they were flushed.
     pub complete_below: Offset,
-    /// The log has no gaps on purpose from the segment with this base offset on. So a gap after an unflushed one shows a lost write.
-    pub dense_from: Offset,
+    /// Whether the log has no gaps on purpose, so that one after an unflushed segment shows a lost write.
+    pub is_dense: bool,
+    /// In other logs, the segments from this offset on do not seem to have been compacted. That is less certain, so a gap after one
+    /// of them counts as a lost write only if it may have held the marker of an open transaction.
+    pub uncompacted_from: Offset,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
     /// Whether a single zero is enough to show a lost write. Not in the metadata log, where a wrong guess would remove whole topics.
@@ -385,8 +388,10 @@ pub fn scan_all(
             flushed,
         };
         let mut outcome = scan(source, settings, replay)?;
+        let may_lack_marker =
+            segment.base_offset >= flushed.uncompacted_from && replay.producers.ongoing().next().is_some();
         if let Some(next) = segments.get(index + 1)
-            && (outcome.is_torn() || segment.base_offset >= flushed.dense_from)
+            && (outcome.is_torn() || flushed.is_dense || may_lack_marker)
             && outcome.next_offset < next.base_offset
         {
             let rest = outcome.rest(next.base_offset);

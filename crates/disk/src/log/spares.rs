@@ -187,12 +187,8 @@ impl Log {
             spares.files.append(&mut spares.passed);
         }
         let (segments, log_end) = (self.segments(), self.end_offset());
-        let missing = self.missing_segments.lock().clone();
         for (index, segment) in segments.iter().enumerate().skip(segment_of(&segments, from)) {
-            let next = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
-            // Otherwise a hole of this log would look like a gap that compaction has left at the end of the spare.
-            let hole = missing.range(segment.base_offset + 1..).next();
-            let end = hole.map_or(next, |hole| next.min(*hole));
+            let end = segments.get(index + 1).map_or(log_end, |next| next.base_offset);
             if end <= from.max(segment.base_offset) || !holds(Rule::KeepSpares) {
                 continue;
             }

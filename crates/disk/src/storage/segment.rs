@@ -370,7 +370,10 @@ impl Segment {
     pub fn fence(&self, offset: Offset, until: Offset) -> io::Result<Offset> {
         let (file, end, known) = (self.file()?, self.size(), self.damage());
         let start = self.start_of_walk(&file, offset - 1)?;
-        let mut scan = Scan::new(&file, start, end, self.base_offset, LARGE_WINDOW);
+        // The index has confirmed the offsets of the batch there.
+        let indexed = self.header_at(&file, start)?.filter(|_| start > 0);
+        let first = indexed.map_or(self.base_offset, |header| header.base_offset);
+        let mut scan = Scan::new(&file, start, end, first, LARGE_WINDOW);
         loop {
             let next_offset = scan.next_offset();
             let known = known

@@ -2,7 +2,7 @@
 
 use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, TOPIC_ID, World, batch_of, marker, transactional, unverified};
-use crate::log::{How, Log, LogLocation, Undelivered};
+use crate::log::{How, Log, LogLocation};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
@@ -269,12 +269,13 @@ fn a_consumer_is_not_told_of_an_aborted_transaction_whose_marker_lies_in_the_gap
 }
 
 #[test]
-fn an_only_replica_of_a_compacted_log_ends_where_an_unflushed_segment_has_lost_its_last_batch() {
-    for (flushed_segments, end) in [(0, 3), (1, 3), (2, 5)] {
+fn an_only_replica_of_a_compacted_log_ends_where_an_unflushed_segment_may_have_lost_a_marker() {
+    for (flushed_segments, has_transaction, end) in [(0, true, 3), (1, true, 3), (2, true, 5), (1, false, 5)] {
         let mut world = compacted();
         let mut size = 0;
         for segment in 0..2 {
-            world.put("a", Some("value"));
+            let first = record(spec(7 + segment as i64, 0, has_transaction), "a", Some("value"));
+            world.append(&first).unwrap();
             size = world.log.segments()[segment].size();
             world.put("b", Some("value"));
             world.log.roll(NOW).unwrap();
@@ -287,7 +288,7 @@ fn an_only_replica_of_a_compacted_log_ends_where_an_unflushed_segment_has_lost_i
         file.unwrap().set_len(size).unwrap();
         // Without the checkpoint, only the list of segments tells that a gap may come from compaction.
         world.reopen(false, Known::flushed_to(0, 0));
-        assert_eq!(world.log.end_offset(), end, "{flushed_segments}");
+        assert_eq!(world.log.end_offset(), end, "{flushed_segments} {has_transaction}");
     }
 }
 
@@ -890,22 +891,16 @@ fn damage_that_is_found_from_a_later_gap_is_fenced_off_at_its_own_offsets() {
 }
 
 #[test]
-fn a_follower_does_not_pass_its_own_hole_when_it_goes_from_one_spare_to_the_next() {
-    let mut world = compacted();
-    for key in 0..60 {
-        world.put(&format!("key-{key}"), Some("a value of some length"));
-    }
-    world.log.flush(world.log.end_offset(), NOW).unwrap();
-    let lost = world.log.segments()[1].base_offset;
-    std::fs::remove_file(world.path(&format!("{lost:020}.log"))).unwrap();
-    let known = Known {
-        replicated: true,
-        ..Known::flushed_to(60, 60)
-    };
-    world.reopen(false, known);
-    world.log.copy_again(NOW).unwrap();
-    while world.log.append_spare(Undelivered::Unknown, 0, NOW) {}
-    assert_eq!(world.log.end_offset(), lost);
+fn a_base_offset_that_is_too_low_does_not_fence_off_the_batches_before_it() {
+    let mut world = World::small_segments();
+    world.fill(5);
+    let size = world.all_batches()[0].len() as u64;
+    world.restart();
+    let file = File::options().write(true).open(world.path("00000000000000000000.log"));
+    // The base offset 3 becomes 2.
+    file.unwrap().write_all_at(&[2], 3 * size + 7).unwrap();
+    assert_eq!(world.log.fence(3).unwrap(), 4);
+    assert_eq!(world.log.read(0, 1, true, 5).unwrap().first_offset, 0);
 }
 
 #[test]
