@@ -51,6 +51,21 @@ fn a_new_node_may_keep_its_metadata_in_a_subfolder_of_its_log_dir() {
 }
 
 #[test]
+fn a_log_dir_with_a_slash_at_its_end_is_no_separate_metadata_dir() {
+    let folder = TestFolder::make();
+    let metadata = format!("{}/", folder.path().display());
+    for _ in 0..2 {
+        assert!(
+            Start::on(folder.path())
+                .set("metadata.log.dir", &metadata)
+                .start()
+                .stop()
+                .0
+        );
+    }
+}
+
+#[test]
 fn a_separate_metadata_dir_stays_locked_while_its_node_runs() {
     let folder = TestFolder::make();
     let metadata = folder.join("metadata").display().to_string();

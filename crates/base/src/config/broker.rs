@@ -10,6 +10,7 @@ use crate::identity::issuer::Issuers;
 use crate::identity::wallet::Wallets;
 use crate::tls::Stores;
 use crate::types::NodeId;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Listener for metrics and health checks. This key and the next three are the only ones that Apache Kafka does not have.
@@ -292,7 +293,10 @@ impl BrokerConfig {
     /// `metadata.log.dir`, or the first log dir if that is not set.
     pub fn metadata_log_dir(&self) -> &str {
         let first = self.log_dirs().first().map_or("", String::as_str);
-        self.values.text("metadata.log.dir").unwrap_or(first)
+        let given = self.values.text("metadata.log.dir").unwrap_or(first);
+        // With another spelling, such as a slash at its end, a log dir would be formatted twice.
+        let same = self.log_dirs().iter().find(|dir| Path::new(dir) == Path::new(given));
+        same.map_or(given, String::as_str)
     }
 
     /// Whether consumers are sent to a replica in their own rack (KIP-392).
