@@ -11,7 +11,6 @@
 //! rsync skip that file because it is equal, so the extents file is checked, too.
 
 use crate::log::extents;
-use crate::storage::checkpoint;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync_folder};
 use ottla_base::system;
 use ottla_base::types::Uuid;
@@ -47,11 +46,6 @@ pub struct LastStop {
     pub is_copy: bool,
     /// Whether Ottla has used this log dir before, and not only Kafka.
     pub known_here: bool,
-}
-
-/// Whether this log dir has had logs, but Ottla has never run on it.
-pub fn is_from_kafka(folder: &Path) -> bool {
-    folder.join(checkpoint::RECOVERY_POINTS).exists() && !folder.join(RUNNING).exists()
 }
 
 /// Reads both marker files. Call it before this process changes them.

@@ -58,7 +58,6 @@ pub use dir::Dir;
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;
 pub use keeping::FailedDir;
-pub use last_stop::is_from_kafka;
 pub use loading::{Catalogue, LoadReport, OfflineLog};
 pub use moving::{Copied, Move};
 pub use open::{Damaged, OpenHow, OpenReport};

@@ -35,6 +35,11 @@ pub type TopicPartition = (String, PartitionId);
 /// One number for each partition, mostly an offset.
 pub type Offsets = HashMap<TopicPartition, Offset>;
 
+/// Whether a log dir has Kafka's checkpoints, but not ours.
+pub fn are_from_kafka(dir: &Path) -> bool {
+    dir.join(RECOVERY_POINTS).exists() && !dir.join(TOPIC_IDS).exists()
+}
+
 /// Content of a checkpoint file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CheckpointContent {

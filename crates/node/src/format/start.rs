@@ -9,10 +9,9 @@ use crate::format::folders::FolderContents;
 use crate::format::plan::Plan;
 use crate::format::{World, date, folders};
 use ottla_base::config::BrokerConfig;
-use ottla_disk::log::is_from_kafka;
-use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
+use ottla_disk::storage::{checkpoint, meta_properties};
 use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -144,7 +143,11 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
         )));
     }
     // Kafka leaves no such list.
-    if found.formatted.keys().any(|folder| is_from_kafka(Path::new(folder))) {
+    if found
+        .formatted
+        .keys()
+        .any(|folder| checkpoint::are_from_kafka(Path::new(folder)))
+    {
         return Err(FormatError(format!(
             "{} is not formatted. Mount its disk, or run `ottla storage format --ignore-formatted` if it is new",
             found.empty.join(", ")
