@@ -139,6 +139,11 @@ impl History {
         *deleted = (*deleted).max(offset);
     }
 
+    /// Whether a deletion of this record was requested. If that was not acknowledged, the record may be gone for a while only.
+    pub fn may_be_deleted(&self, partition: Partition, offset: i64) -> bool {
+        self.lock().deleted.get(&partition).is_some_and(|below| offset < *below)
+    }
+
     /// Called when the deletion is acknowledged. These records must not return, and their offsets must not be used again.
     pub fn deleted_below(&self, partition: Partition, offset: i64) {
         let mut state = self.lock();

@@ -112,7 +112,9 @@ impl Tools {
     pub async fn read_the_rest(&self) {
         let mut consumer = self.consumer();
         for index in 0..NUMBERS.partitions {
-            for offset in read_all(NUMBERS.partition(index), &self.history).await.into_keys() {
+            let partition = NUMBERS.partition(index);
+            let offsets = read_all(partition, &self.history).await.into_keys();
+            for offset in offsets.filter(|offset| !self.history.may_be_deleted(partition, *offset)) {
                 while !self.read().contains(&(index, offset)) {
                     self.history
                         .note(format_args!("the tools have not read {index}@{offset}"));
