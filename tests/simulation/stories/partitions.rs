@@ -67,6 +67,9 @@ pub const ALL: &[Story] = &[
     story("deletion-and-power-failure", CLUSTER, |stage| {
         Box::pin(deletion_and_power_failure(stage))
     }),
+    story("power-fails-after-clean-stop", ALONE, |stage| {
+        Box::pin(power_fails_after_clean_stop(stage))
+    }),
     story("folders-moved-by-hand", TWO_LOG_DIRS, |stage| {
         Box::pin(folders_moved_by_hand(stage))
     }),
@@ -739,6 +742,21 @@ async fn deletion_and_power_failure(stage: &Stage) {
     stage.cluster.start(3);
     stage.write_sized(partition, 1, 100, PATIENCE).await;
     stage.judge(partition).await;
+}
+
+/// Segments of an idle log are deleted, the node stops cleanly, and then the power fails. The segments must not return.
+async fn power_fails_after_clean_stop(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    for round in 1..=6 {
+        stage.write_sized(partition, 4, NUMBERS.largest, PATIENCE).await;
+        let mut admin = Admin::new(stage.history.clone());
+        admin.delete_below(partition, 4 * round - 1).await;
+        sleep(Duration::from_secs(5)).await;
+        stage.cluster.stop(1).await;
+        disk::lose_power(1, &stage.cluster.folder(1)).expect("the folder of a node that does not run");
+        stage.cluster.start(1);
+        stage.judge(partition).await;
+    }
 }
 
 /// While all brokers are stopped, each gives up the log dir of a partition, whose folder is moved to the other log dir.

@@ -200,6 +200,13 @@ impl Log {
         let flushing = self.flushing.lock();
         self.flush_files(end, now)?;
         drop(flushing);
+        // The folder of an idle log was not flushed above. Segments that return would look as if an administrator had restored them.
+        let writer = self.writer();
+        let has_unflushed_deletions = writer.folder_changed && writer.has_deleted_segments;
+        drop(writer);
+        if has_unflushed_deletions {
+            replace::sync_folder(&self.folder.path())?;
+        }
         // A follower has not flushed its log start offset, and the folder overrules the checkpoint.
         if segments
             .first()

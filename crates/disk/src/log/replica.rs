@@ -183,6 +183,8 @@ pub(crate) struct Writer {
     pub set_aside: Vec<(Timestamp, PathBuf)>,
     /// Whether segments were created or removed since the folder was last flushed.
     pub folder_changed: bool,
+    /// Whether retention has deleted segments since the log was opened.
+    pub has_deleted_segments: bool,
     /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
@@ -297,6 +299,7 @@ impl Log {
             last_snapshot: from.last_snapshot,
             set_aside: Vec::new(),
             folder_changed: true,
+            has_deleted_segments: false,
             flushing_to: from.recovery_point,
             spares: Spares::default(),
         };

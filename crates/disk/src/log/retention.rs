@@ -97,6 +97,7 @@ impl Log {
         self.forget_extent();
         self.set_segments(kept.to_vec());
         writer.folder_changed = true;
+        writer.has_deleted_segments = true;
         for segment in gone {
             let mut files = segment.set_aside()?;
             files.extend(segment.set_snapshot_aside()?);
