@@ -31,8 +31,9 @@ pub struct Leader {
     partition_epoch: i32,
     /// The ISR as the controller has confirmed it, including this broker.
     isr: Vec<NodeId>,
-    /// The ISR that was proposed to the controller, until it answers or newer metadata arrives.
-    proposed: Option<Vec<NodeId>>,
+    /// The ISR that was proposed to the controller, until it answers or newer metadata arrives. Each follower keeps the broker epoch
+    /// that it had then, so that the controller refuses a repeated request if that broker has restarted and may have lost records.
+    proposed: Option<Vec<(NodeId, i64)>>,
     /// All other replicas, whether they are in sync or not.
     followers: Vec<Follower>,
     /// End of the leader's own log, without records that still wait for a flush.
@@ -71,8 +72,10 @@ struct Floors {
     has_warned: bool,
     /// When a follower last made progress from there, or had reached the end of the log.
     heard: Uptime,
-    /// The highest offset that was fetched, and since when it could have got further.
-    furthest: (Offset, Uptime),
+    /// The highest offset that was fetched.
+    furthest: Offset,
+    /// Since when a follower could have got further than that.
+    furthest_since: Uptime,
 }
 
 /// What the leader has learned from the fetches of one follower.
@@ -103,8 +106,10 @@ struct Progress {
     latest: Option<Uptime>,
     /// The time between its repeated fetches since it got that far. A follower that does not fetch may only be throttled, or restarting.
     stuck_ms: i64,
-    /// The offset of its latest fetch, and how often in a row it has repeated that.
-    repeated: (Offset, u32),
+    /// The offset of its latest fetch.
+    latest_offset: Offset,
+    /// How often in a row it has repeated that fetch.
+    repeats: u32,
 }
 
 /// The time of a follower's previous fetch, and the leader's log end offset at that time.
@@ -227,7 +232,8 @@ impl Leader {
     /// without these records, and could then be elected.
     pub(crate) fn refuse_below(&mut self, mut floors: Vec<Floor>, now: Uptime) {
         self.floors = floors.pop().map(|current| Floors {
-            furthest: (current.offset, now),
+            furthest: current.offset,
+            furthest_since: now,
             current,
             lower: floors,
             has_warned: false,
@@ -280,11 +286,15 @@ impl Leader {
         {
             match &mut follower.progress {
                 Some(known) if reached <= known.furthest => {
-                    let (before, times) = known.repeated;
-                    known.repeated = (reached, if before == reached { times.saturating_add(1) } else { 0 });
+                    let is_repeated = std::mem::replace(&mut known.latest_offset, reached) == reached;
+                    known.repeats = if is_repeated {
+                        known.repeats.saturating_add(1)
+                    } else {
+                        0
+                    };
                     let waited = known.latest.replace(now()).map_or(0, |latest| now() - latest);
                     // It may have been away before it repeats a fetch for the first time, and may have lost its latest records.
-                    if known.repeated.1 > 1 {
+                    if known.repeats > 1 {
                         known.stuck_ms += waited;
                     }
                 }
@@ -293,7 +303,8 @@ impl Leader {
                         furthest: reached,
                         latest: Some(now()),
                         stuck_ms: 0,
-                        repeated: (reached, 0),
+                        latest_offset: reached,
+                        repeats: 0,
                     })
                 }
             }
@@ -304,11 +315,11 @@ impl Leader {
             return false;
         }
         // A follower that is stuck at the damage must not keep out one that could repair it from its spares.
-        if reached > floor.furthest.0 || reached == self.own_end {
+        if reached > floor.furthest || reached == self.own_end {
             floor.heard = now;
         }
-        if reached > floor.furthest.0 {
-            floor.furthest = (reached, now);
+        if reached > floor.furthest {
+            (floor.furthest, floor.furthest_since) = (reached, now);
         }
         true
     }
@@ -316,7 +327,10 @@ impl Leader {
     /// Whether complete replicas may still join the ISR: this broker has led only for a short time, or a follower is catching
     /// up from beyond a hole.
     pub(crate) fn expects_followers(&self, longest_lag_ms: i64, now: Uptime) -> bool {
-        let since = self.floors.as_ref().map_or(self.elected_at, |floor| floor.furthest.1);
+        let since = self
+            .floors
+            .as_ref()
+            .map_or(self.elected_at, |floor| floor.furthest_since);
         now - since < longest_lag_ms
     }
 
@@ -329,7 +343,7 @@ impl Leader {
     /// Whether all followers have fetched in vain for this long, and none from beyond this offset.
     pub(crate) fn are_all_stuck_by(&self, offset: Offset, for_ms: i64) -> bool {
         let is_stuck =
-            |known: Progress| known.furthest <= offset && known.stuck_ms >= for_ms && known.repeated.1 >= STUCK_AFTER;
+            |known: Progress| known.furthest <= offset && known.stuck_ms >= for_ms && known.repeats >= STUCK_AFTER;
         self.is_alone()
             && self
                 .followers
@@ -354,7 +368,7 @@ impl Leader {
         if self.excuse(id)
             && let Some(floors) = &mut self.floors
         {
-            floors.furthest.1 = now();
+            floors.furthest_since = now();
         }
     }
 
@@ -390,8 +404,20 @@ impl Leader {
     pub(crate) fn invite(&mut self, fetch: &FollowerFetch) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) {
             follower.broker_epoch = fetch.broker_epoch;
-            self.proposed = Some(vec![self.id, fetch.id]);
+            self.propose(&[self.id, fetch.id]);
         }
+    }
+
+    fn propose(&mut self, isr: &[NodeId]) {
+        let with_epoch = |id: &NodeId| {
+            let known = self.followers.iter().find(|follower| follower.id == *id);
+            (*id, known.map_or(ANY_EPOCH, |follower| follower.broker_epoch))
+        };
+        self.proposed = Some(isr.iter().map(with_epoch).collect());
+    }
+
+    fn proposed_ids(&self) -> impl Iterator<Item = NodeId> {
+        self.proposed.iter().flatten().map(|(id, _)| *id)
     }
 
     /// The log end offset when this broker became leader. Until the high watermark has reached it, the leader does not
@@ -430,7 +456,7 @@ impl Leader {
 
     /// The same check after the append, because the ISR may have shrunk meanwhile.
     pub(crate) fn still_enough_in_sync(&self, terms: Terms) -> bool {
-        let joining = self.proposed.iter().flatten().filter(|id| !self.isr.contains(id));
+        let joining = self.proposed_ids().filter(|id| !self.isr.contains(id));
         self.isr.len() + joining.count() >= self.needed(terms)
     }
 
@@ -506,7 +532,7 @@ impl Leader {
     /// Whether the replica is in the confirmed or in the proposed ISR. The controller may have accepted the proposal
     /// already, so either could be the one from which it elects.
     fn is_in_maximal_isr(&self, id: NodeId) -> bool {
-        self.isr.contains(&id) || self.proposed.as_ref().is_some_and(|isr| isr.contains(&id))
+        self.isr.contains(&id) || self.proposed_ids().any(|proposed| proposed == id)
     }
 
     /// Of the in-sync replicas that have a record at this offset and that `is_wanted` accepts, the one with the most
@@ -553,7 +579,7 @@ impl Leader {
         let follower = self.followers.iter().find(|follower| follower.id == id);
         let joins = follower.is_some_and(|follower| follower.end().is_some_and(has_all) && follower.may_join(active));
         if joins {
-            self.proposed = Some(self.isr.iter().copied().chain([id]).collect());
+            self.propose(&[&self.isr[..], &[id]].concat());
         }
         joins
     }
@@ -573,7 +599,7 @@ impl Leader {
         if !has_lost || self.proposed.is_some() {
             return false;
         }
-        self.proposed = Some(self.isr.iter().copied().filter(|id| *id != fetch.id).collect());
+        self.propose(&Vec::from_iter(self.isr.iter().copied().filter(|id| *id != fetch.id)));
         true
     }
 
@@ -591,29 +617,25 @@ impl Leader {
         if staying.len() == self.isr.len() {
             return false;
         }
-        self.proposed = Some(staying);
+        self.propose(&staying);
         true
     }
 
     /// The current proposal for the controller, if there is one.
     pub(crate) fn proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
-        let with_epoch = |id: &NodeId| {
-            let known = self.followers.iter().find(|follower| follower.id == *id);
-            (*id, known.map_or(own_broker_epoch, |follower| follower.broker_epoch))
-        };
+        let with_own_epoch = |&(id, epoch): &(NodeId, i64)| (id, if id == self.id { own_broker_epoch } else { epoch });
         Some(IsrProposal {
             leader_epoch: self.epoch,
             partition_epoch: self.partition_epoch,
-            isr: self.proposed.as_ref()?.iter().map(with_epoch).collect(),
+            isr: self.proposed.as_ref()?.iter().map(with_own_epoch).collect(),
         })
     }
 
     /// Whether `asked` is still the pending proposal, so that the controller's response to it applies.
     fn is_answer_to(&self, asked: &IsrProposal) -> bool {
-        let proposed = self.proposed.as_ref();
         asked.leader_epoch == self.epoch
             && asked.partition_epoch == self.partition_epoch
-            && proposed.is_some_and(|isr| isr.iter().eq(asked.isr.iter().map(|(id, _)| id)))
+            && self.proposed_ids().eq(asked.isr.iter().map(|(id, _)| *id))
     }
 
     /// The controller has accepted a proposal. The response may be outdated.
