@@ -72,6 +72,8 @@ struct Running {
     places: HashMap<Key, FetcherKey>,
     /// Value of `num.replica.fetchers` when the partitions were assigned.
     each: usize,
+    /// Each task holds a receiver of the last of these until it ends. A new one is added when the partitions are distributed anew.
+    generations: Vec<watch::Sender<()>>,
     /// Set by `stop`, so that later metadata starts no new fetchers.
     stopped: bool,
 }
@@ -126,8 +128,9 @@ impl Fetchers {
             .max(1);
         // `num.replica.fetchers` can change while the broker runs. Then all partitions are distributed anew.
         if std::mem::replace(&mut running.each, each) != each {
-            let all: Vec<Key> = running.places.keys().copied().collect();
-            all.iter().for_each(|key| self.place(&mut running, image, key));
+            for key in running.begin_generation() {
+                self.place(&mut running, image, &key);
+            }
         }
         changes
             .partitions
@@ -163,16 +166,24 @@ impl Fetchers {
             running.leave(key);
         }
         running.places.insert(*key, place);
-        let (post, _) = running.posts.entry(place).or_insert_with(|| self.spawn(place));
+        let (post, _) = running
+            .posts
+            .entry(place)
+            .or_insert_with(|| self.spawn(place, &running.generations));
         post.followed.lock().follow(*key, partition.leader_epoch);
         post.changed.notify_one();
     }
 
     /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
-    fn spawn(&self, place: FetcherKey) -> (Arc<Post>, JoinHandle<()>) {
+    fn spawn(&self, place: FetcherKey, generations: &[watch::Sender<()>]) -> (Arc<Post>, JoinHandle<()>) {
         let (around, post) = (self.around.clone(), Arc::new(Post::default()));
         let given = post.clone();
+        let mut earlier = generations.to_vec();
+        let own = earlier.pop().map(|own| own.subscribe());
         let task = system::spawn(async move {
+            let _own = own;
+            // An earlier fetcher may still be changing a log in the same leader epoch. It could remove what this one has copied.
+            all_ended(earlier).await;
             let mut registered = around.broker_epoch.subscribe();
             let Some(epoch) = registered
                 .wait_for(Option::is_some)
@@ -197,20 +208,32 @@ impl Fetchers {
 
     /// Stops all fetchers. Nothing is appended any more after this returns.
     pub async fn stop(&self) {
-        let posts = {
+        let generations = {
             let mut running = self.running.lock();
             running.stopped = true;
-            std::mem::take(&mut running.posts)
+            running.begin_generation();
+            running.generations.clone()
         };
-        for (_, task) in posts.into_values() {
-            task.abort();
-            // The error only says that the task was aborted.
-            let _ = task.await;
-        }
+        all_ended(generations).await;
+    }
+}
+
+/// Waits until the tasks of these generations have ended. One that was aborted still runs until it has to wait.
+async fn all_ended(generations: Vec<watch::Sender<()>>) {
+    for generation in generations {
+        generation.closed().await;
     }
 }
 
 impl Running {
+    /// Aborts all fetchers, and returns their partitions.
+    fn begin_generation(&mut self) -> Vec<Key> {
+        self.posts.drain().for_each(|(_, (_, task))| task.abort());
+        self.generations.retain(|generation| !generation.is_closed());
+        self.generations.push(watch::Sender::new(()));
+        self.places.drain().map(|(key, _)| key).collect()
+    }
+
     /// Removes a partition from its fetcher. The fetcher itself ends in `follow`, if it has nothing left.
     fn leave(&mut self, key: &Key) {
         if let Some(place) = self.places.remove(key)
