@@ -14,7 +14,7 @@ use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -29,6 +29,9 @@ const CLUSTER_ID: &str = "bW9ja2NsdXN0ZXJpZDEyMw";
 
 /// Cluster layout of this run. It can be global because each seed runs in its own process.
 static SHAPE: OnceLock<Shape> = OnceLock::new();
+
+/// See `Layout::has_small_responses`.
+pub static HAS_SMALL_RESPONSES: AtomicBool = AtomicBool::new(false);
 
 /// Layout of the simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +85,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("replica.lag.time.max.ms", "3000"),
+    // Shorter than many stalls of a connection, so that requests to the controller are repeated.
+    ("controller.socket.timeout.ms", "4000"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
     ("share.coordinator.state.topic.num.partitions", "2"),
@@ -129,6 +134,11 @@ const OF_QUORUM: &[(&str, &str)] = &[
     ("log.retention.check.interval.ms", "60000"),
     ("log.flush.offset.checkpoint.interval.ms", "60000"),
     ("log.flush.start.offset.checkpoint.interval.ms", "60000"),
+];
+
+const SMALL_RESPONSES: &[(&str, &str)] = &[
+    ("replica.fetch.response.max.bytes", "1500"),
+    ("replica.fetch.max.bytes", "1000"),
 ];
 
 const OF_ONE: &[(&str, &str)] = &[
@@ -184,6 +194,11 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
         .iter()
         .chain(of_shape)
         .chain(OF_QUORUM.iter().filter(|_| Focus::of_this_run() == Focus::Quorum))
+        .chain(
+            SMALL_RESPONSES
+                .iter()
+                .filter(|_| HAS_SMALL_RESPONSES.load(Ordering::Relaxed)),
+        )
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     own.into_iter()
         .chain(controllers::settings(node))

@@ -2,9 +2,9 @@
 
 use crate::admins::Admin;
 use crate::again::Recreator;
-use crate::cluster::{CLIENTS, Cluster, Shape, brokers, is_alone, losses, nodes};
+use crate::cluster::{CLIENTS, Cluster, HAS_SMALL_RESPONSES, Shape, brokers, is_alone, losses, nodes};
 use crate::committers::Committer;
-use crate::configs::{keep_switching_compaction, keep_switching_min_isr};
+use crate::configs::{keep_switching_compaction, keep_switching_fetchers, keep_switching_min_isr};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
 use crate::faults::Faults;
@@ -18,7 +18,9 @@ use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::repairs;
 use crate::replicas;
-use crate::stories::{CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Story};
+use crate::stories::{
+    BUSY_FULL_STOP, CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Story,
+};
 use crate::tools::Tools;
 use crate::topics;
 use crate::topics::{NUMBERS, PARTS, all_partitions};
@@ -114,6 +116,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     layout.shape.choose();
     log_dirs::choose(layout.log_dirs);
     layout.voters.choose();
+    HAS_SMALL_RESPONSES.store(layout.has_small_responses, Ordering::Relaxed);
     std::thread::spawn(|| {
         std::thread::sleep(LONGEST);
         println!("it does not come to an end");
@@ -165,6 +168,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
 fn story_of(seed: u64) -> Option<&'static Story> {
     match (Focus::of_this_run(), seed % 10) {
         (Focus::Partitions, 7) => Some(&OUTAGE),
+        (Focus::Partitions, 8) if seed % 20 == 18 => Some(&BUSY_FULL_STOP),
         (Focus::Partitions, 8) => Some(&FULL_STOP),
         (Focus::Partitions, 6) if seed % 20 == 16 => Some(&RESIZING),
         (Focus::Partitions, 6) => Some(&DIFFERENT_LOSSES),
@@ -179,9 +183,8 @@ fn layout_of(seed: u64) -> Layout {
     }
     if Focus::of_this_run() == Focus::Quorum {
         return Layout {
-            shape: Shape::Cluster,
-            log_dirs: 1,
             voters: [Voters::Three, Voters::Five, Voters::Three, Voters::Combined][seed as usize % 4],
+            ..CLUSTER
         };
     }
     // Every fifth seed simulates a single node.
@@ -203,6 +206,7 @@ fn layout_of(seed: u64) -> Layout {
         shape,
         log_dirs,
         voters,
+        has_small_responses: seed % 11 < 3,
     }
 }
 
@@ -406,6 +410,7 @@ impl Clients {
         let (history, stopping) = (history.clone(), stopping.clone());
         match seed % 11 {
             _ if Focus::of_this_run() == Focus::Quorum => {}
+            2..4 => self.add("fetchers".into(), keep_switching_fetchers(history, stopping)),
             4..7 => self.add("min ISR".into(), keep_switching_min_isr(history, stopping)),
             7.. => self.add("policy".into(), keep_switching_compaction(history, stopping)),
             _ => {}

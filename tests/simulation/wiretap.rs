@@ -1,6 +1,7 @@
 //! Reads the requests and responses on the controllers' listeners, and hands votes and fetches to `quorum_checks`.
+//! It can also hold up the requests of one type between nodes, while all others go on.
 
-use crate::cluster::CLIENTS;
+use crate::cluster::{CLIENTS, PORT};
 use crate::controllers::CONTROLLER_PORT;
 use crate::quorum_checks::QuorumChecks;
 use bytes::{Buf, Bytes, BytesMut};
@@ -18,6 +19,34 @@ use ottla_schema::wire::Reader;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+static DELAY: Mutex<Option<Delay>> = Mutex::new(None);
+
+/// Holds up the requests of one type that nodes send to each other.
+pub struct Delay {
+    pub api_key: i16,
+    /// How many of them still arrive in time, before the delay begins.
+    pub timely: u32,
+    pub seconds: u64,
+}
+
+/// Applies to requests that are sent from now on.
+pub fn set_delay(delay: Option<Delay>) {
+    *DELAY.lock().expect("nobody panics with it") = delay;
+}
+
+/// Nodes send the length of a request on its own, so the bytes after it begin with the API key.
+fn delay_of(bytes: &[u8]) -> Duration {
+    let mut delay = DELAY.lock().expect("nobody panics with it");
+    let applies = |delay: &&mut Delay| bytes.len() > 4 && bytes.starts_with(&delay.api_key.to_be_bytes());
+    match delay.as_mut().filter(applies) {
+        Some(Delay { timely: 0, seconds, .. }) => return Duration::from_secs(*seconds),
+        Some(delay) => delay.timely -= 1,
+        None => {}
+    }
+    Duration::ZERO
+}
 
 /// A request that waits for its response.
 enum Asked {
@@ -42,6 +71,12 @@ pub fn listen(checks: Arc<QuorumChecks>) {
     net::tap(Box::new(move |from, to, bytes| {
         if from.port() == CONTROLLER_PORT || to.port() == CONTROLLER_PORT {
             wiretap.lock().expect("nobody panics with it").sent(from, to, bytes);
+        }
+        let is_request_of_node = [PORT, CONTROLLER_PORT].contains(&to.port()) && host_at(from.ip()) != CLIENTS;
+        if is_request_of_node {
+            delay_of(bytes)
+        } else {
+            Duration::ZERO
         }
     }));
 }

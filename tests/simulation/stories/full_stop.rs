@@ -1,5 +1,5 @@
 //! All brokers stop one after the other, the files of one are damaged, and they return in any order. This story depends on its
-//! seed, and every tenth seed plays it.
+//! seed, and every tenth seed plays one of its two variants.
 //!
 //! Random runs damage a replica only while another one is in sync. Here it may be the only one that the controller can elect,
 //! while the others are behind, late, or cannot reach it. Each acknowledged record is left on another broker, and must survive.
@@ -7,8 +7,10 @@
 use crate::cluster::brokers;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, take_copy};
+use crate::log_dirs;
+use crate::movers::Mover;
 use crate::readers::read_all;
-use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
+use crate::stories::{CLUSTER, Layout, PATIENCE, SMALL_RESPONSES, Stage, Story, story};
 use crate::topics::{INTERNAL, LATEST, LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::{Epochs, Transactional, Written};
 use ottla_base::system::simulated::hosts::HostId;
@@ -16,9 +18,18 @@ use ottla_base::system::simulated::{chance, net};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 pub const FULL_STOP: Story = story("damage-during-full-stop", CLUSTER, |stage| Box::pin(full_stop(stage)));
+
+/// The same, while replicas move between log dirs and the partitions of a follower take turns in its responses.
+pub const BUSY_FULL_STOP: Story = story("moves-during-repair", BUSY, |stage| Box::pin(full_stop(stage)));
+
+const BUSY: Layout = Layout {
+    log_dirs: 2,
+    ..SMALL_RESPONSES
+};
 
 async fn full_stop(stage: &Stage) {
     LONG.create().await;
@@ -49,15 +60,25 @@ async fn full_stop(stage: &Stage) {
     };
     let done = damage.happen_to(|_| !chance::once_in(4), &stage.cluster, damaged, &stage.history);
     done.expect("the folder of a node that does not run");
-    if chance::once_in(2) {
-        tokio::join!(start_slowly(stage, damaged), clients.work());
-    } else {
-        start_slowly(stage, damaged).await;
-    }
-    for broker in shuffled_brokers() {
-        stage.let_lead(broker).await;
-        clients.judge().await;
-    }
+    let (stop, stopping) = watch::channel(false);
+    let moves = async {
+        if log_dirs::are_several() {
+            Mover::new(stage.history.clone()).run(stopping).await;
+        }
+    };
+    let repair = async {
+        if chance::once_in(2) {
+            tokio::join!(start_slowly(stage, damaged), clients.work());
+        } else {
+            start_slowly(stage, damaged).await;
+        }
+        for broker in shuffled_brokers() {
+            stage.let_lead(broker).await;
+            clients.judge().await;
+        }
+        stop.send_replace(true);
+    };
+    tokio::join!(moves, repair);
     stage.expect_all_to_run().await;
 }
 

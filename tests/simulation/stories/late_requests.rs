@@ -1,23 +1,36 @@
 //! Stories about requests that take effect after their client has moved on.
 
+use crate::admins::Admin;
 use crate::client::{Client, GROUP};
 use crate::cluster::CONTROLLER;
 use crate::committers::{commit_request, committed};
-use crate::configs::{TOPIC, set_config_at};
-use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
-use crate::topics::{ALL as TOPICS, NUMBERS, create, deletion};
+use crate::configs::{BROKER, TOPIC, set_config, set_config_at};
+use crate::damage::FIRST_SEGMENT;
+use crate::replicas::end_of;
+use crate::stories::{ALONE, CLUSTER, PATIENCE, SMALL_RESPONSES, Stage, Story, story};
+use crate::topics::{ALL as TOPICS, LONG, NUMBERS, create, deletion};
+use crate::wiretap::{Delay, set_delay};
 use ottla_base::system::simulated::net;
+use ottla_schema::Message;
+use ottla_schema::alter_partition_request::AlterPartitionRequest;
 use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
 use ottla_schema::delete_groups_request::DeleteGroupsRequest;
 use ottla_schema::delete_groups_response::DeleteGroupsResponse;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
+use ottla_schema::list_offsets_request::ListOffsetsRequest;
 use ottla_schema::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
 use std::io;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
+    story("isr-change-is-repeated", SMALL_RESPONSES, |stage| {
+        Box::pin(isr_change_is_repeated(stage))
+    }),
+    story("fetchers-change-during-reset", CLUSTER, |stage| {
+        Box::pin(fetchers_change_during_reset(stage))
+    }),
     story("abandoned-config-change", CLUSTER, |stage| {
         Box::pin(abandoned_config_change(stage))
     }),
@@ -206,4 +219,86 @@ async fn count_share_offsets(client: &mut Client, first: i32) -> usize {
     partitions
         .filter(|partition| partition.error_code == 0 && partition.start_offset == 0)
         .count()
+}
+
+/// A follower is proposed for the ISR, and loses its records before the leader repeats that request.
+async fn isr_change_is_repeated(stage: &Stage) {
+    LONG.create().await;
+    let partition = LONG.partition(0);
+    let is_complete = || end_of(1, &partition.to_string()) == Some(20);
+    stage.let_lead(3).await;
+    stage.cluster.stop(1).await;
+    stage.write_sized(partition, 20, LONG.largest, PATIENCE).await;
+    lose_isr_changes_after(0);
+    stage.cluster.start(1);
+    sleep(Duration::from_secs(5)).await;
+    if !is_complete() {
+        return stage.history.wrong("the follower has not caught up");
+    }
+    stage.cluster.lose_power(1).await;
+    let folder = stage.cluster.folder(1).join(partition.to_string());
+    std::fs::write(folder.join(FIRST_SEGMENT), "").expect("the folder of a partition");
+    set_config_at(Some(2), TOPIC, LONG.name, "leader.replication.throttled.replicas", "*").await;
+    set_config_at(Some(3), BROKER, "3", "leader.replication.throttled.rate", "1").await;
+    stage.cluster.start(1);
+    sleep(Duration::from_secs(8)).await;
+    if is_complete() {
+        return stage.history.wrong("the follower is not throttled");
+    }
+    net::cut(1, 3);
+    // With its next request, the leader would remove the follower again.
+    lose_isr_changes_after(1);
+    let mut admin = Admin::new(stage.history.clone());
+    admin.others = vec![LONG.name];
+    for _ in 0..50 {
+        let all = admin.partitions().await.unwrap_or_default();
+        if all
+            .iter()
+            .any(|(topic, known)| topic == LONG.name && known.isr_nodes.contains(&1))
+            && !is_complete()
+        {
+            return stage
+                .history
+                .wrong("a replica without the committed records is in the ISR");
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    net::mend_all();
+    set_delay(None);
+    set_config(TOPIC, LONG.name, "leader.replication.throttled.replicas", "").await;
+    stage.let_lead(1).await;
+    stage.judge(partition).await;
+}
+
+fn lose_isr_changes_after(timely: u32) {
+    set_delay(Some(Delay {
+        api_key: AlterPartitionRequest::KEY,
+        timely,
+        seconds: 120,
+    }));
+}
+
+/// A follower asks where the leader's logs begin, because it has missed a deletion. Before the answer comes, `num.replica.fetchers` is
+/// raised, and other fetchers copy some of these logs.
+async fn fetchers_change_during_reset(stage: &Stage) {
+    stage.let_lead(3).await;
+    stage.cluster.stop(1).await;
+    for partition in NUMBERS.all_partitions() {
+        stage.write_sized(partition, 5, 100, PATIENCE).await;
+        Admin::new(stage.history.clone()).delete_below(partition, 2).await;
+    }
+    set_delay(Some(Delay {
+        api_key: ListOffsetsRequest::KEY,
+        timely: 0,
+        seconds: 10,
+    }));
+    stage.cluster.start(1);
+    sleep(Duration::from_secs(3)).await;
+    set_delay(None);
+    set_config_at(Some(2), BROKER, "", "num.replica.fetchers", "2").await;
+    sleep(Duration::from_secs(15)).await;
+    stage.let_lead(1).await;
+    for partition in NUMBERS.all_partitions() {
+        stage.judge(partition).await;
+    }
 }

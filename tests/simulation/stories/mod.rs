@@ -15,7 +15,7 @@ mod outdated_configs;
 mod partitions;
 mod tools;
 
-pub use full_stop::FULL_STOP;
+pub use full_stop::{BUSY_FULL_STOP, FULL_STOP};
 pub use holes::DIFFERENT_LOSSES;
 pub use lost_markers::LOST_MARKERS;
 pub use only_replicas::RESIZING;
@@ -51,18 +51,25 @@ pub struct Layout {
     /// Number of log dirs of each broker.
     pub log_dirs: usize,
     pub voters: Voters,
+    /// Whether a response to a follower holds only a few batches, so that partitions have to take turns.
+    pub has_small_responses: bool,
 }
 
 pub const CLUSTER: Layout = Layout {
     shape: Shape::Cluster,
     log_dirs: 1,
     voters: Voters::One,
+    has_small_responses: false,
 };
 const ALONE: Layout = Layout {
     shape: Shape::Alone,
     ..CLUSTER
 };
 const TWO_LOG_DIRS: Layout = Layout { log_dirs: 2, ..CLUSTER };
+const SMALL_RESPONSES: Layout = Layout {
+    has_small_responses: true,
+    ..CLUSTER
+};
 const THREE_CONTROLLERS: Layout = Layout {
     voters: Voters::Three,
     ..CLUSTER
@@ -93,7 +100,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         coordinators::ALL,
         controllers::ALL,
         tools::ALL,
-        &[OUTAGE, FULL_STOP, RESIZING],
+        &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING],
     ]
     .into_iter()
     .flatten()

@@ -36,8 +36,8 @@ static MENDED: Notify = Notify::const_new();
 
 static TAP: OnceLock<Tap> = OnceLock::new();
 
-/// Gets the addresses of sender and receiver, and the bytes.
-type Tap = Box<dyn Fn(SocketAddr, SocketAddr, &[u8]) + Send + Sync>;
+/// Gets the addresses of sender and receiver, and the bytes. Returns how long these are held up.
+type Tap = Box<dyn Fn(SocketAddr, SocketAddr, &[u8]) -> Duration + Send + Sync>;
 
 struct Net {
     listeners: BTreeMap<SocketAddr, Arc<Door>>,
@@ -257,15 +257,17 @@ impl TcpStream {
         if written == 0 && !bytes.is_empty() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        let [from, to] = *self.addresses;
+        let held_up = TAP
+            .get()
+            .map_or(Duration::ZERO, |watch| watch(from, to, &bytes[..written]));
         // Data must not arrive before data that was sent earlier.
-        let due = (Instant::now() + delay()).max(flow.under_way.back().map_or_else(Instant::now, |(due, _)| *due));
+        let earliest = flow.under_way.back().map_or_else(Instant::now, |(due, _)| *due);
+        let due = (Instant::now() + delay() + held_up).max(earliest);
         flow.under_way
             .push_back((due, Bytes::copy_from_slice(&bytes[..written])));
         flow.size += written;
         drop(flow);
-        if let Some(watch) = TAP.get() {
-            watch(self.addresses[0], self.addresses[1], &bytes[..written]);
-        }
         self.outgoing.sent.notify_one();
         Ok(written)
     }
