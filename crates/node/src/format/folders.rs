@@ -19,7 +19,7 @@ use std::path::Path;
 use std::{fs, io};
 
 pub(crate) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
-const METADATA_LOG: &str = "__cluster_metadata-0";
+pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 /// The name of a snapshot is its end offset and its epoch, which are both 0 here.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 

@@ -124,6 +124,19 @@ fn holds_something(folder: &Path) -> bool {
     })
 }
 
+/// Whether Kafka seems to have run on the formatted folders. It leaves no list of its log dirs.
+fn was_used_by_kafka(config: &BrokerConfig, found: &FolderContents) -> bool {
+    let is_from_kafka = |folder: &String| checkpoint::are_from_kafka(Path::new(folder));
+    // A separate metadata dir has no checkpoints that would tell.
+    let has_log_dir = config.log_dirs().iter().any(|dir| found.formatted.contains_key(dir));
+    let metadata_log = Path::new(config.metadata_log_dir()).join(folders::METADATA_LOG);
+    let mut files = fs::read_dir(metadata_log).into_iter().flatten().flatten();
+    found.formatted.keys().any(is_from_kafka)
+        || (!has_log_dir
+            && !list_of_dirs(config).exists()
+            && files.any(|file| file.path().extension().is_some_and(|kind| kind == "log")))
+}
+
 /// Formats additional log dirs of a node that already belongs to a cluster.
 fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> Result<String, FormatError> {
     let metadata = config.metadata_log_dir();
@@ -142,12 +155,7 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
              the disk was replaced"
         )));
     }
-    // Kafka leaves no such list.
-    if found
-        .formatted
-        .keys()
-        .any(|folder| checkpoint::are_from_kafka(Path::new(folder)))
-    {
+    if was_used_by_kafka(config, found) {
         return Err(FormatError(format!(
             "{} is not formatted. Mount its disk, or run `ottla storage format --ignore-formatted` if it is new",
             found.empty.join(", ")
@@ -324,6 +332,16 @@ mod tests {
         run(&[], &[&one]).expect("formatted");
         fs::write(one.join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
         assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("Mount its disk")));
+    }
+
+    #[test]
+    fn the_only_log_dir_is_not_formatted_beside_a_metadata_log_that_was_used() {
+        let folder = Scratch::make().unwrap();
+        let [metadata, data] = ["metadata", "data"].map(|name| folder.path().join(name));
+        run(&[], &[&metadata]).expect("formatted");
+        fs::write(metadata.join("__cluster_metadata-0/00000000000000000000.log"), "").unwrap();
+        let settings = [("metadata.log.dir", metadata.to_str().unwrap())];
+        assert!(run(&settings, &[&data]).is_err_and(|line| line.contains("Mount its disk")));
     }
 
     #[test]
