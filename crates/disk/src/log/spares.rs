@@ -71,6 +71,8 @@ pub(crate) struct Spares {
     stopped_at: Option<Bookmark>,
     /// The recovery point before the log was cut.
     flushed_to: Offset,
+    /// Whether the copy has paused because the disk is full.
+    lacks_room: bool,
     /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
     pub(super) markers: BTreeMap<Offset, SpareBatch>,
 }
@@ -280,8 +282,9 @@ impl Log {
             Undelivered::Below(next) => Wanted::Below(next),
             Undelivered::Segments(from, until) => Wanted::Between(from, until),
             _ if !self.was_compacted() => Wanted::UntilDamage,
-            Undelivered::Batch(base) => Wanted::Batch(base),
-            Undelivered::Unknown => Wanted::Next,
+            Undelivered::Batch(base) if base >= end => Wanted::Batch(base),
+            // A batch that is in the log already is sent again if its damaged header claims later offsets.
+            Undelivered::Batch(_) | Undelivered::Unknown => Wanted::Next,
         };
         let mut files = self.sorted_spares();
         files.retain(|offsets| offsets.end > wanted.start(end));
@@ -356,6 +359,11 @@ impl Log {
     pub fn end_of_spares(&self) -> Option<Offset> {
         let end = self.writer().spares.files.iter().map(|offsets| offsets.end).max();
         end.filter(|end| *end > self.end_offset())
+    }
+
+    /// Whether the log is being copied again, has spares ahead of it, and has room to go on.
+    pub fn is_passing_spares(&self) -> bool {
+        self.end_of_spares().is_some() && !self.writer().spares.lacks_room
     }
 
     /// How far the log may reach if this replica is elected in `epoch`. Spares that cannot add a batch do not count. Otherwise
@@ -527,6 +535,7 @@ impl Log {
     /// If `room` finds the disk nearly full, deletes the spare that the copy has reached. Later ones
     /// stay, because no other follower may have their records. Fails if they leave no room at all.
     pub(super) fn make_room(&self, room: impl Fn() -> Room, writer: &mut Writer) -> Result<(), Rejection> {
+        writer.spares.lacks_room = false;
         if writer.spares.files.is_empty() || self.usable().is_err() || room() == Room::Enough {
             return Ok(());
         }
@@ -537,6 +546,7 @@ impl Log {
         if files.is_empty() || room() != Room::None {
             return Ok(());
         }
+        writer.spares.lacks_room = true;
         let message =
             "its disk is full, so it cannot copy the missing records. Free some space, or lower the retention";
         Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message))

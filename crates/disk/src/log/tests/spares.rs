@@ -91,7 +91,9 @@ fn on_a_full_disk_no_spare_is_given_up_for_records_that_are_missing_before_it() 
     std::fs::remove_file(world.path(&first.unwrap())).unwrap();
     world.restart();
     assert!(make_room(&world, Room::Scarce).is_ok());
+    assert!(world.log.is_passing_spares());
     assert!(make_room(&world, Room::None).is_err());
+    assert!(!world.log.is_passing_spares(), "a move to another disk must not wait");
     assert_eq!(world.names().iter().filter(|name| name.ends_with(".spare")).count(), 3);
 }
 
@@ -317,6 +319,18 @@ fn a_log_that_was_once_compacted_takes_only_the_damaged_batch_from_a_spare() {
     world.restart();
     world.log.append_spare(Undelivered::Batch(0), 0, NOW);
     assert_eq!(world.log.end_offset(), 1);
+}
+
+#[test]
+fn a_compacted_log_gets_past_a_damaged_batch_that_claims_too_many_offsets() {
+    let world = compacted();
+    world.put("damaged on the leader", Some("value"));
+    world.put("hidden behind it", Some("value"));
+    world.log.truncate_fully_to_copy(0, NOW).unwrap();
+    for end in [1, 2] {
+        world.log.append_spare(Undelivered::Batch(0), 0, NOW);
+        assert_eq!(world.log.end_offset(), end);
+    }
 }
 
 #[test]
