@@ -119,6 +119,7 @@ impl FoundFolder {
             extent_at_stop: self.extent_at_stop(&key, topic_id),
             is_own: self.dir.last_stop.known_here,
             is_foreign,
+            may_follow_kafka: checkpoints.may_be_from_kafka,
             cleaned_to: offset(&checkpoints.cleaned),
             now,
         }
@@ -176,6 +177,7 @@ struct Checkpoints {
     closed_sizes: Offsets,
     closed_lists: Offsets,
     topic_ids: Offsets,
+    may_be_from_kafka: bool,
 }
 
 impl LogDirs {
@@ -378,6 +380,9 @@ impl LogDirs {
             closed_sizes: at_clean_stop(dir, checkpoint::CLOSED_SIZES)?,
             closed_lists: at_clean_stop(dir, checkpoint::CLOSED_LISTS)?,
             topic_ids: dir.checkpoint(checkpoint::TOPIC_IDS, &mut Vec::new())?,
+            // Our own start removes the sizes of a clean shutdown soon after its marker. Kafka's removes only the marker.
+            may_be_from_kafka: checkpoint::are_from_kafka(dir.path())
+                || (!dir.last_stop.clean && dir.path().join(checkpoint::CLOSED_SIZES).exists()),
         });
         let stop_of_sizes = checkpoints.closed_sizes.get(&stop_key());
         if stop_of_sizes.is_some() && checkpoints.topic_ids.get(&stop_key()) != stop_of_sizes {

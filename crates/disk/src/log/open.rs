@@ -56,6 +56,8 @@ pub struct OpenHow {
     pub is_own: bool,
     /// Whether the folder was put here by hand, so that its recovery point is unknown. All its records count as flushed.
     pub is_foreign: bool,
+    /// Whether the last process in this log dir may have been Kafka's, and may have been killed during a compaction.
+    pub may_follow_kafka: bool,
     /// How far the log was compacted, according to the cleaner's checkpoint.
     pub cleaned_to: Option<Offset>,
     pub now: Timestamp,
@@ -647,7 +649,7 @@ impl Opening<'_> {
     fn uncompacted_from(&self) -> Offset {
         let by_list = match &self.listed {
             // A follower may have copied gaps.
-            _ if !self.how.is_own || self.how.replicated => Offset::MAX,
+            _ if !self.how.is_own || self.how.may_follow_kafka || self.how.replicated => Offset::MAX,
             Some(listed) => listed.keys().next_back().copied().unwrap_or(Offset::MAX),
             None if self.has_segment_list => Offset::MAX,
             None => 0,

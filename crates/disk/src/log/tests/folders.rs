@@ -186,6 +186,37 @@ fn a_start_after_a_clean_shutdown_needs_no_recovery() {
 }
 
 #[test]
+fn a_gap_within_a_transaction_does_not_end_a_log_that_kafka_may_have_compacted() {
+    for was_kafka in [true, false] {
+        let broker = Broker::start();
+        broker.create(0);
+        let log = broker.dirs.get("t", 0).unwrap();
+        log.append(&transactional(7, 0, 0), &unverified(), NOW).unwrap();
+        let (gap, size) = (log.end_offset(), log.size());
+        broker.fill(0, 20);
+        let (end, first) = (log.end_offset(), log.segments()[0].log_path());
+        assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+        std::fs::File::options()
+            .write(true)
+            .open(first)
+            .unwrap()
+            .set_len(size)
+            .unwrap();
+        for name in [checkpoint::RECOVERY_POINTS, checkpoint::CLEANER_OFFSETS] {
+            std::fs::write(broker.path("one").join(name), "0\n1\nt 0 0\n").unwrap();
+        }
+        std::fs::write(broker.path("one/.ottla_running"), "").unwrap();
+        std::fs::remove_file(broker.path("one/.kafka_cleanshutdown")).unwrap();
+        if !was_kafka {
+            std::fs::remove_file(broker.path("one").join(checkpoint::CLOSED_SIZES)).unwrap();
+        }
+        let (broker, _) = broker.restart(false);
+        let found = broker.dirs.get("t", 0).unwrap().end_offset();
+        assert_eq!(found, if was_kafka { end } else { gap });
+    }
+}
+
+#[test]
 fn new_logs_are_spread_over_the_log_dirs_except_cordoned_ones() {
     let broker = Broker::start();
     (0..4).for_each(|partition| broker.create(partition));

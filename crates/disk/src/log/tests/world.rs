@@ -170,6 +170,7 @@ impl World {
             extent_at_stop: known.extent_at_stop,
             is_own: true,
             is_foreign: false,
+            may_follow_kafka: false,
             cleaned_to: None,
             now: self.now,
         };

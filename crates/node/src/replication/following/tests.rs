@@ -681,6 +681,7 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
             extent_at_stop: None,
             is_own: true,
             is_foreign: false,
+            may_follow_kafka: false,
             cleaned_to: Some(cleaned_to),
             now: 0,
         };
