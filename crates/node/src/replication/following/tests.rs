@@ -16,6 +16,15 @@ use std::sync::Arc;
 const OWN: NodeId = 1;
 const LEADER: NodeId = 2;
 
+fn response(records: Bytes, high_watermark: Offset, log_start: Offset) -> Fetched {
+    Fetched {
+        records,
+        high_watermark,
+        log_start,
+        hole: None,
+    }
+}
+
 /// A log of ten records, of which the last five are doubtful.
 fn doubtful(folder: &Scratch) -> Partition {
     let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
@@ -35,12 +44,7 @@ fn doubtful(folder: &Scratch) -> Partition {
 
 #[test]
 fn a_replica_that_may_be_elected_keeps_its_whole_log() {
-    let nothing_new = Fetched {
-        records: Bytes::new(),
-        high_watermark: 0,
-        log_start: 0,
-        hole: None,
-    };
+    let nothing_new = response(Bytes::new(), 0, 0);
     for (case, isr, eligible, directory, kept) in [
         ("out of the ISR", vec![LEADER, 3], vec![], Uuid::ONE, 5),
         ("in the ISR", vec![OWN, LEADER, 3], vec![], Uuid::ONE, 10),
@@ -74,12 +78,7 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
             ..BatchSpec::default()
         });
         batch.push(0, Some(b"key"), Some(b"value"), &[]);
-        Fetched {
-            records: batch.finish(Compression::NONE),
-            high_watermark,
-            log_start: 0,
-            hole: None,
-        }
+        response(batch.finish(Compression::NONE), high_watermark, 0)
     };
     let with_isr = |isr: &[NodeId]| metadata::Partition {
         leader: LEADER,
@@ -131,12 +130,7 @@ fn a_copy_that_has_stood_still_for_longer_than_tombstones_are_kept_begins_anew()
     let partition = returning(&folder, true);
     let retention_ms = partition.log().settings().delete_retention_ms;
     let append = |offset, now| {
-        let fetched = Fetched {
-            records: record_at(offset),
-            high_watermark: 100,
-            log_start: 0,
-            hole: None,
-        };
+        let fetched = response(record_at(offset), 100, 0);
         partition.append_fetched(1, &fetched, now).unwrap().end
     };
     let mut now = retention_ms;
@@ -155,12 +149,7 @@ fn responses_that_a_copy_cannot_append_do_not_count_as_progress() {
     let partition = returning(&folder, true);
     let retention_ms = partition.log().settings().delete_retention_ms;
     let append = |records, now| {
-        let fetched = Fetched {
-            records,
-            high_watermark: 100,
-            log_start: 0,
-            hole: None,
-        };
+        let fetched = response(records, 100, 0);
         partition.append_fetched(1, &fetched, now).unwrap().end
     };
     assert_eq!([5, 2].map(|offset| append(record_at(offset), retention_ms)), [0, 3]);
@@ -221,12 +210,7 @@ fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_b
                 .cut_diverging(1, Diverging { epoch, end, log_start }, 0)
                 .unwrap();
         } else {
-            let nothing_new = Fetched {
-                records: Bytes::new(),
-                high_watermark: end,
-                log_start,
-                hole: None,
-            };
+            let nothing_new = response(Bytes::new(), end, log_start);
             partition.append_fetched(1, &nothing_new, 0).unwrap();
         }
         assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
@@ -264,12 +248,7 @@ fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
             eligible_leaders: eligible,
             ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
         });
-        let fetched = Fetched {
-            records: Bytes::new(),
-            high_watermark,
-            log_start: 0,
-            hole: None,
-        };
+        let fetched = response(Bytes::new(), high_watermark, 0);
         assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
     }
 }
@@ -298,12 +277,7 @@ fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
         let partition = returning(&folder, true);
         partition.log().advance_high_watermark(1);
         // The gap is older than `delete.retention.ms`.
-        let fetched = Fetched {
-            records: record_at(5),
-            high_watermark: 6,
-            log_start,
-            hole: None,
-        };
+        let fetched = response(record_at(5), 6, log_start);
         partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
         let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
         assert_eq!(first.iter().count(), kept, "{case}");
@@ -314,12 +288,7 @@ fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
 fn an_uncommitted_end_before_a_gap_is_fetched_again_once_whatever_the_leader_has_committed() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, false);
-    let fetched = |offset| Fetched {
-        records: record_at(offset),
-        high_watermark: 0,
-        log_start: 0,
-        hole: None,
-    };
+    let fetched = |offset| response(record_at(offset), 0, 0);
     let ends = [5, 0, 5].map(|offset| partition.append_fetched(1, &fetched(offset), 0).unwrap().end);
     assert_eq!(ends, [0, 1, 6]);
 }
@@ -365,12 +334,7 @@ fn the_snapshots_of_share_groups_are_flushed_before_the_records_that_they_replac
         let folder = Scratch::make().unwrap();
         let partition = returning_in(topic, &folder, false);
         for (records, log_start) in [(record_at(1), 0), (Bytes::new(), 1)] {
-            let fetched = Fetched {
-                records,
-                high_watermark: 2,
-                log_start,
-                hole: None,
-            };
+            let fetched = response(records, 2, log_start);
             partition.append_fetched(1, &fetched, 0).unwrap();
         }
         let log = partition.log();
@@ -385,12 +349,7 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
         let partition = returning_in(topic, &folder, false);
         for start in [5, 9] {
             partition.start_over(1, start, 0).unwrap();
-            let fetched = Fetched {
-                records: record_at(start),
-                high_watermark: start + 1,
-                log_start: start,
-                hole: None,
-            };
+            let fetched = response(record_at(start), start + 1, start);
             partition.append_fetched(1, &fetched, 0).unwrap();
             assert_eq!(partition.log().recovery_point() > start, is_flushed, "{topic}");
         }
@@ -401,12 +360,7 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
 fn a_leader_with_holes_still_passes_on_what_was_deleted() {
     let (own, theirs) = (Scratch::make().unwrap(), Scratch::make().unwrap());
     let (partition, leader) = (returning(&own, false), doubtful(&theirs).log());
-    let fetched = Fetched {
-        records: record_at(1),
-        high_watermark: 2,
-        log_start: start_for_followers(&leader, 2),
-        hole: None,
-    };
+    let fetched = response(record_at(1), 2, start_for_followers(&leader, 2));
     assert!(fetched.may_have_holes());
     assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
 }
@@ -427,12 +381,7 @@ fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
     let log = partition.log();
     log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
     log.advance_log_start(2).unwrap();
-    let fetched = Fetched {
-        records: record_at(5),
-        high_watermark: 6,
-        log_start: 2,
-        hole: None,
-    };
+    let fetched = response(record_at(5), 6, 2);
     partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
     assert_eq!(log.ongoing_transactions(), []);
 }
@@ -487,12 +436,7 @@ fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
         eligible_leaders: vec![OWN],
         ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
     });
-    let fetched = Fetched {
-        records: record_at(5),
-        high_watermark: 6,
-        log_start: 0,
-        hole: None,
-    };
+    let fetched = response(record_at(5), 6, 0);
     let accepted_at = (0..100).find(|_| partition.append_fetched(1, &fetched, Timestamp::MAX).is_ok());
     assert_eq!(accepted_at, Some(MOST_REFUSALS));
 }
@@ -608,12 +552,7 @@ fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
     let folder = Scratch::make().unwrap();
     let partition = being_added(&folder);
     let flushed = [1, 2, 3].map(|offset| {
-        let fetched = Fetched {
-            records: record_at(offset),
-            high_watermark: 3,
-            log_start: 0,
-            hole: None,
-        };
+        let fetched = response(record_at(offset), 3, 0);
         partition.append_fetched(1, &fetched, 0).unwrap();
         partition.log().recovery_point()
     });
@@ -624,12 +563,7 @@ fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
 fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed() {
     let folder = Scratch::make().unwrap();
     let partition = being_added(&folder);
-    let fetched = |offset| Fetched {
-        records: record_at(offset),
-        high_watermark: 3,
-        log_start: 0,
-        hole: None,
-    };
+    let fetched = |offset| response(record_at(offset), 3, 0);
     partition.append_fetched(1, &fetched(1), 0).unwrap();
     // The open segment still takes records, but the folder cannot be flushed.
     std::fs::remove_dir_all(folder.path().join("t-0")).unwrap();
@@ -653,12 +587,7 @@ fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
         }));
         let mut records = [record_at(1), record_at(2)].concat();
         *records.last_mut().unwrap() ^= 1;
-        let fetched = Fetched {
-            records: records.into(),
-            high_watermark: 2,
-            log_start: 0,
-            hole: None,
-        };
+        let fetched = response(records.into(), 2, 0);
         assert!(partition.append_fetched(1, &fetched, 0).is_err());
         assert_eq!(partition.standing(1).unwrap().end, 2);
         assert_eq!(partition.log().recovery_point(), 2, "{is_being_added}");
@@ -734,12 +663,7 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
     log.flush(1, 0).unwrap();
     log.truncate_fully_to_copy(0, 0).unwrap();
     let flushed = [0, 1, 2].map(|offset| {
-        let fetched = Fetched {
-            records: record_at(offset),
-            high_watermark: 2,
-            log_start: 0,
-            hole: None,
-        };
+        let fetched = response(record_at(offset), 2, 0);
         partition.append_fetched(1, &fetched, 0).unwrap();
         log.recovery_point()
     });
