@@ -11,8 +11,17 @@ use crate::log_dirs;
 use crate::movers::Mover;
 use crate::quorum_checks::QuorumChecks;
 use crate::run::Focus;
+use crate::wiretap::{Delay, set_delay};
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, hosts, net};
+use ottla_schema::Message;
+use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
+use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_schema::alter_partition_request::AlterPartitionRequest;
+use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use ottla_schema::list_offsets_request::ListOffsetsRequest;
+use ottla_schema::write_share_group_state_request::WriteShareGroupStateRequest;
+use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +40,7 @@ enum Kind {
     Standstill,
     Cut,
     LostPackets,
+    LateRequests,
     ReturnAlone,
     Damage,
     FullDisk,
@@ -43,7 +53,7 @@ enum Kind {
     RivalCandidate,
 }
 
-const KINDS: [Kind; 17] = [
+const KINDS: [Kind; 18] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -52,6 +62,7 @@ const KINDS: [Kind; 17] = [
     Kind::Standstill,
     Kind::Cut,
     Kind::LostPackets,
+    Kind::LateRequests,
     Kind::ReturnAlone,
     Kind::Damage,
     Kind::FullDisk,
@@ -88,10 +99,23 @@ const KINDS_BESIDE_FLIPS: [Kind; 6] = [
     Kind::Cut,
 ];
 
+/// The requests that `Kind::LateRequests` holds up. Changes of the ISR are chosen most often.
+const BETWEEN_NODES: [i16; 9] = [
+    AlterPartitionRequest::KEY,
+    AlterPartitionRequest::KEY,
+    AlterPartitionRequest::KEY,
+    ListOffsetsRequest::KEY,
+    AssignReplicasToDirsRequest::KEY,
+    AllocateProducerIdsRequest::KEY,
+    AddPartitionsToTxnRequest::KEY,
+    WriteTxnMarkersRequest::KEY,
+    WriteShareGroupStateRequest::KEY,
+];
+
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
 fn some_kinds() -> Vec<Kind> {
-    let needs_others = [Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
+    let needs_others = [Kind::LateRequests, Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
     let needs_dirs = [Kind::FailedDir, Kind::ChangedDisk];
     let needs_quorum = [Kind::ControllersLosePower, Kind::ChangedVoters];
     // A voter of a static quorum must keep its metadata log.
@@ -196,6 +220,7 @@ impl Faults {
             Kind::Standstill => self.stand_still(any_node).await,
             Kind::Cut => self.cut().await,
             Kind::LostPackets => self.lose_packets(any(&[any_node, CLIENTS])).await,
+            Kind::LateRequests => self.hold_up_requests().await,
             Kind::ReturnAlone => self.come_back_alone().await,
             Kind::Damage => self.damage(self.weak).await,
             Kind::ControllersLosePower => self.controllers_lose_power().await,
@@ -492,6 +517,22 @@ impl Faults {
         sleep(up_to(6_000)).await;
         net::lose_packets(host, false);
         sleep(Duration::from_millis(net::LONGEST_STALL_MS)).await;
+    }
+
+    /// Holds up all requests of one type between the nodes, so that other faults happen while they are under way.
+    async fn hold_up_requests(&self) {
+        let api_key = BETWEEN_NODES[chance::below(BETWEEN_NODES.len() as u64) as usize];
+        let seconds = 1 + chance::below(8);
+        self.history
+            .note(format_args!("requests of type {api_key} take {seconds} s"));
+        set_delay(Some(Delay {
+            api_key,
+            timely: 0,
+            seconds,
+        }));
+        sleep(up_to(15_000)).await;
+        set_delay(None);
+        sleep(Duration::from_secs(seconds)).await;
     }
 
     /// Restarts a broker that has lost records while it can reach the controller but not the replicas that have them.

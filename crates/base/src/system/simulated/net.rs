@@ -22,6 +22,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// Maximum number of bytes in flight or unread. After that, the sender has to wait.
 const WINDOW: usize = 1 << 20;
 
+/// Bytes that take longer were lost and sent again, so they do not arrive after a reset.
+const LONGEST_DELAY_MS: u64 = 200;
+
 /// Longer than the request timeouts of simulated clients.
 pub const LONGEST_STALL_MS: u64 = 10_000;
 
@@ -121,7 +124,7 @@ fn is_cut(from: HostId, to: HostId) -> bool {
 fn delay() -> Duration {
     // In 1 of 64 cases up to 200 ms, and in 7 of 64 up to 5 ms.
     Duration::from_millis(match chance::below(64) {
-        0 => chance::below(200),
+        0 => chance::below(LONGEST_DELAY_MS),
         1..8 => chance::below(5),
         _ => 0,
     })
@@ -169,11 +172,12 @@ async fn carry(pipe: Arc<Pipe>, from: HostId, to: HostId) {
             pipe.sent.notified().await;
             continue;
         };
+        let is_held_up = due > Instant::now() + Duration::from_millis(LONGEST_DELAY_MS);
         if due > Instant::now() {
             sleep_until(due).await;
         }
         let stall = stall(from, to);
-        if stall.is_some() || is_cut(from, to) {
+        if is_held_up || stall.is_some() || is_cut(from, to) {
             if let Some(stall) = stall {
                 sleep(stall).await;
             }
