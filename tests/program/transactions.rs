@@ -16,6 +16,7 @@ use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::time::Instant;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const REQUEST_TIMED_OUT: i16 = 7;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const INVALID_TXN_STATE: i16 = 48;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
@@ -81,6 +82,17 @@ fn a_marker_ends_a_transaction_and_may_be_repeated() {
     let fenced = TRANSACTION_COORDINATOR_FENCED;
     assert_eq!(end(&mut client, (4, 4), 0), [fenced, fenced, unknown]);
     assert_eq!(stable(&mut client), client.offset_for("t", 0, -1).unwrap().1);
+}
+
+#[test]
+fn no_more_markers_are_written_once_their_coordinator_may_have_given_up() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).set("request.timeout.ms", "0").start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    assert_eq!(end(&mut client, (3, 5), 0), [0, REQUEST_TIMED_OUT, REQUEST_TIMED_OUT]);
+    assert_eq!(client.offset_for("t", 1, -1).unwrap(), (0, 0));
 }
 
 #[test]

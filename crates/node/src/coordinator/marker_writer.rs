@@ -27,11 +27,16 @@ pub struct MarkerWriter {
 
 impl MarkerWriter {
     /// Writes all markers first, then waits until all in-sync replicas have them.
+    ///
+    /// If a disk holds this up for long, the remaining markers are refused. Their coordinator may have sent them again
+    /// meanwhile, so they could end the next transaction of the same epoch.
     pub async fn write(&self, request: WriteTxnMarkersRequest, proof: Proof) -> WriteTxnMarkersResponse {
         let image = self.host.published.image();
         let patience = milliseconds((self.host.config)().request_timeout_ms());
-        let markers = request.markers.into_iter();
-        let written: Vec<_> = markers.map(|marker| self.append_all(&image, marker, proof)).collect();
+        let (began, mut is_first) = (Instant::now(), true);
+        let mut is_late = || !std::mem::take(&mut is_first) && began.elapsed() >= patience / 2;
+        let append = |marker| self.append_all(&image, marker, proof, &mut is_late);
+        let written: Vec<_> = request.markers.into_iter().map(append).collect();
         let deadline = Instant::now() + patience;
         let mut ended = Ended::new();
         for (producer_id, topics) in written {
@@ -50,7 +55,13 @@ impl MarkerWriter {
 
     /// Writes a marker into its partitions, in the order of the request. A partition that is named several times gets
     /// only one marker.
-    fn append_all(&self, image: &Image, marker: WritableTxnMarker, proof: Proof) -> (ProducerId, OfMarker) {
+    fn append_all(
+        &self,
+        image: &Image,
+        marker: WritableTxnMarker,
+        proof: Proof,
+        mut is_late: impl FnMut() -> bool,
+    ) -> (ProducerId, OfMarker) {
         let ending = Ending {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
@@ -63,8 +74,13 @@ impl MarkerWriter {
         let topics = marker.topics.into_iter().map(|topic| {
             let indexes = topic.partition_indexes.into_iter();
             let new = indexes.filter(|index| seen.insert((topic.name.clone(), *index)));
-            let written = new.map(|index| (index, self.append(image, &ending, &topic.name, index)));
-            let written = written.collect();
+            let mut append = |index| {
+                if is_late() {
+                    return Err(ErrorCode::RequestTimedOut);
+                }
+                self.append(image, &ending, &topic.name, index)
+            };
+            let written = new.map(|index| (index, append(index))).collect();
             (topic.name, written)
         });
         (marker.producer_id, topics.collect())

@@ -12,6 +12,7 @@ use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::share_fetch_request::ShareFetchRequest;
 use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
+use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 
 /// The harm that a request can do after its client has closed the connection. The client may have sent newer requests on another one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +33,7 @@ impl Harm {
         let Prefix { key, version, .. } = Prefix::read(frame)?;
         match key {
             ProduceRequest::KEY => shares_an_epoch(frame, version).then_some(Harm::HitsNextTransaction),
+            WriteTxnMarkersRequest::KEY => Some(Harm::HitsNextTransaction),
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY if version <= 4 => Some(Harm::HitsNextTransaction),
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesCommit),
             ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(Harm::UsesUpDelivery),
