@@ -43,8 +43,23 @@ pub fn prepare_with(
     } else {
         Some(add(config, &found, world)?)
     };
+    add_missing_ids(&found, world);
     remember_dirs(config, &folders);
     Ok(done)
+}
+
+/// Kafka before 3.7 has written no directory ids, and a broker cannot register without one.
+fn add_missing_ids(found: &FolderContents, world: &mut World<'_>) {
+    for (folder, old) in found.formatted.iter().filter(|(_, old)| old.directory_id.is_none()) {
+        let properties = MetaProperties {
+            directory_id: Some(world.fresh_id()),
+            ..old.clone()
+        };
+        // One failed disk must not keep the node from starting.
+        if let Err(error) = meta_properties::write(Path::new(folder), &properties, &date::java_date(world.now)) {
+            warn!("{folder} cannot be given a directory id: {error}");
+        }
+    }
 }
 
 /// The file that lists the log dirs of the last start, one per line. It lies beside the metadata log.
@@ -309,6 +324,19 @@ mod tests {
         assert_eq!(ids[0].cluster_id, ids[1].cluster_id);
         let three = folder.path().join("three");
         assert!(run(&[], &[&three, &one]).is_err_and(|line| line.contains("holds no metadata log")));
+    }
+
+    #[test]
+    fn a_log_dir_of_an_old_kafka_gets_a_directory_id() {
+        let folder = Scratch::make().unwrap();
+        fs::write(
+            folder.path().join("meta.properties"),
+            "version=1\ncluster.id=c\nnode.id=1\n",
+        )
+        .unwrap();
+        assert_eq!(run(&[], &[folder.path()]), Ok(None));
+        let found = meta_properties::read(folder.path()).unwrap().unwrap();
+        assert_eq!((found.cluster_id.as_str(), found.directory_id.is_some()), ("c", true));
     }
 
     #[test]
