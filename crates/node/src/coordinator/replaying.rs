@@ -86,12 +86,12 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             Ok((bytes, slice)) => {
                 if slice.first_offset > next {
                     // Nothing may be left of an ABORT marker. A committed transaction ends with its marker, which compaction keeps.
-                    for (producer, first) in open.clone() {
-                        // Most gaps come from compaction, so an index that cannot be read must not stop the replay.
-                        if matches!(outcome(&log, (producer, first), slice.first_offset), Ok(Some(false))) {
-                            apply(next, Event::Ended(producer, false));
-                            open.remove(&producer);
-                        }
+                    // Most gaps come from compaction, so an index that cannot be read must not stop the replay.
+                    let is_aborted = |producer: &ProducerId, first: &mut Offset| {
+                        matches!(outcome(&log, (*producer, *first), slice.first_offset), Ok(Some(false)))
+                    };
+                    for (producer, _) in open.extract_if(.., is_aborted) {
+                        apply(next, Event::Ended(producer, false));
                     }
                 }
                 // A flipped bit in an offset must not make the replay skip segments.
