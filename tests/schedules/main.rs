@@ -69,6 +69,11 @@ const MODELS: &[Model] = &[
         usual: 500,
     },
     Model {
+        name: "purges",
+        run: truncations::end_a_purge,
+        usual: 200,
+    },
+    Model {
         name: "decisions",
         run: decisions::run,
         usual: 500,

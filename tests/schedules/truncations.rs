@@ -42,6 +42,24 @@ pub fn run(scene: &Scene) {
     assert!(flushed <= DIVERGES, "records up to {flushed} count as flushed");
 }
 
+/// An administrator has purged a topic, and lifts the limit while retention runs. The records that are written after that must stay.
+pub fn end_a_purge(scene: &Scene) {
+    let purging = LogSettings {
+        retention_bytes: 0,
+        ..LogSettings::default()
+    };
+    let log = scene.partition(1, purging).log();
+    append(&log, 0);
+    log.advance_high_watermark(END);
+    let retained = log.clone();
+    let retention = shuttle::thread::spawn(move || retained.apply_retention(NOW).expect("a log that works"));
+    log.set_settings(Arc::default());
+    append_one(&log, END, 0);
+    log.advance_high_watermark(END + 1);
+    retention.join().expect("retention ends");
+    assert!(log.log_start() <= END, "the new record was deleted");
+}
+
 /// After a start, retention has to read the timestamps of the segments from their files.
 fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
     let how = OpenHow {
@@ -63,14 +81,16 @@ fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
 
 /// Appends records of one leader epoch until the log ends at `END`.
 fn append(log: &Log, leader_epoch: LeaderEpoch) {
-    for base_offset in log.end_offset()..END {
-        let mut batch = BatchBuilder::new(BatchSpec {
-            base_offset,
-            leader_epoch,
-            ..BatchSpec::default()
-        });
-        batch.push(NOW, Some(b"k"), Some(b"v"), &[]);
-        let appended = log.append_as_follower(&batch.finish(Compression::NONE), leader_epoch, NOW);
-        appended.expect("a log that works");
-    }
+    (log.end_offset()..END).for_each(|offset| append_one(log, offset, leader_epoch));
+}
+
+fn append_one(log: &Log, base_offset: Offset, leader_epoch: LeaderEpoch) {
+    let mut batch = BatchBuilder::new(BatchSpec {
+        base_offset,
+        leader_epoch,
+        ..BatchSpec::default()
+    });
+    batch.push(NOW, Some(b"k"), Some(b"v"), &[]);
+    let appended = log.append_as_follower(&batch.finish(Compression::NONE), leader_epoch, NOW);
+    appended.expect("a log that works");
 }

@@ -28,10 +28,9 @@ impl Log {
         if self.uncompared_missing_until().is_some() {
             return Ok(0);
         }
-        let settings = self.settings();
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
-        match self.expendable(&self.segments(), &settings, now) {
+        match self.expendable(&self.segments(), now) {
             Ok(0) => return Ok(0),
             Ok(_) => {}
             Err(error) => drop(self.replace_deleted_files(&error)),
@@ -45,7 +44,7 @@ impl Log {
             self.flush(self.end_offset(), now)?;
         }
         let delete = || {
-            let Some(start) = self.pass_expendable(&mut self.writer(), &settings, now)? else {
+            let Some(start) = self.pass_expendable(&mut self.writer(), now)? else {
                 return Ok(0);
             };
             match start::flush(&self.folder) {
@@ -59,14 +58,9 @@ impl Log {
 
     /// Moves the log start offset past the expendable segments, and returns where the others begin. If all are expendable, a new
     /// active one is started first, so that the log end offset is kept.
-    fn pass_expendable(
-        &self,
-        writer: &mut Writer,
-        settings: &LogSettings,
-        now: Timestamp,
-    ) -> io::Result<Option<Offset>> {
+    fn pass_expendable(&self, writer: &mut Writer, now: Timestamp) -> io::Result<Option<Offset>> {
         let segments = self.segments();
-        let expendable = self.expendable(&segments, settings, now)?;
+        let expendable = self.expendable(&segments, now)?;
         if expendable == 0 {
             return Ok(None);
         }
@@ -110,7 +104,9 @@ impl Log {
     /// How many of the oldest segments can be deleted.
     /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
     /// without it, or if it is older than `retention.ms`.
-    fn expendable(&self, segments: &[Arc<Segment>], settings: &LogSettings, now: Timestamp) -> io::Result<usize> {
+    fn expendable(&self, segments: &[Arc<Segment>], now: Timestamp) -> io::Result<usize> {
+        // Read anew each time, because a limit that was lifted must not apply to the records that were written since.
+        let settings = &*self.settings();
         let (start, high_watermark) = (self.log_start(), self.high_watermark());
         let is_follower = self.is_follower.load(Ordering::Relaxed);
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
