@@ -7,6 +7,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_schema::alter_partition_request::AlterPartitionRequest;
 use ottla_schema::alter_partition_response::AlterPartitionResponse;
+use ottla_schema::partition_change_record::PartitionChangeRecord;
 use ottla_schema::{alter_partition_request as request, alter_partition_response as response};
 use std::collections::BTreeSet;
 
@@ -83,7 +84,18 @@ impl Controller {
         // A fenced or restarted broker must not join the ISR: its fetches may have come from a process that no longer
         // exists, and whose records are lost.
         if isr.iter().any(|(id, epoch)| !self.is_eligible(*id, *epoch)) {
-            return Err(ErrorCode::IneligibleReplica);
+            // A fenced broker may return in the same epoch, and a late copy of this request must not be accepted then: the leader
+            // commits without that broker from now on. Unlike in Kafka, an empty change raises the partition epoch.
+            let may_return = isr.iter().all(|(id, epoch)| self.has_epoch(*id, *epoch));
+            let nothing = PartitionChangeRecord {
+                topic_id: topic.id,
+                partition_id: partition.index,
+                ..Default::default()
+            };
+            return Ok(Altered {
+                record: may_return.then(|| nothing.into()),
+                answer: failed(partition.index, ErrorCode::IneligibleReplica),
+            });
         }
         let mut change = self.change(topic, partition);
         change.isr = isr.iter().map(|(id, _)| *id).collect();
@@ -114,19 +126,20 @@ impl Controller {
         Ok(Altered { record, answer })
     }
 
-    /// Whether the broker may join the ISR. A leader that does not know the broker epoch sends -1, which matches every
-    /// epoch.
+    /// Whether the broker may join the ISR.
     fn is_eligible(&self, id: NodeId, epoch: i64) -> bool {
+        self.has_epoch(id, epoch) && self.image().broker(id).is_some_and(|broker| broker.is_active())
+    }
+
+    /// A leader that does not know the broker epoch sends -1, which matches every epoch.
+    fn has_epoch(&self, id: NodeId, epoch: i64) -> bool {
         let broker = self.image().broker(id);
-        broker.is_some_and(|broker| {
-            broker.is_active() && (epoch == -1 || broker.epoch == epoch || !holds(Rule::CheckBrokerEpochs))
-        })
+        broker.is_some_and(|broker| epoch == -1 || broker.epoch == epoch || !holds(Rule::CheckBrokerEpochs))
     }
 }
 
-/// The result for a partition whose new ISR was accepted.
+/// The answer for a partition, and the change that is written for it.
 struct Altered {
-    /// `None` if the partition already had this state.
     record: Option<MetadataRecord>,
     answer: response::PartitionData,
 }
@@ -222,6 +235,37 @@ mod tests {
                 .unwrap();
             assert_eq!(reply.topics[0].partitions[0].error_code, code, "{case}");
             assert_eq!(world.image().partition(topic_id, 0).unwrap().isr, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_late_copy_of_a_refused_request_does_not_add_a_broker_that_has_returned() {
+        let mut world = World::with_brokers(2);
+        let topic_id = world.assigned_topic("a", &[&[0, 1]]);
+        world.fence(1);
+        let known = world.image().partition(topic_id, 0).unwrap();
+        let state = |broker_id| request::BrokerState {
+            broker_id,
+            broker_epoch: world.epoch(broker_id),
+        };
+        let wanted = request::PartitionData {
+            leader_epoch: known.leader_epoch,
+            partition_epoch: known.partition_epoch,
+            new_isr_with_epochs: vec![state(0), state(1)],
+            ..Default::default()
+        };
+        let request = AlterPartitionRequest {
+            broker_id: 0,
+            broker_epoch: world.epoch(0),
+            topics: vec![request::TopicData {
+                topic_id,
+                partitions: vec![wanted],
+            }],
+        };
+        for expected in [ErrorCode::IneligibleReplica, ErrorCode::InvalidUpdateVersion] {
+            let reply = world.run(|controller, _| controller.alter_partition(3, &request));
+            assert_eq!(reply.unwrap().topics[0].partitions[0].error_code, expected.code());
+            assert!(!world.beat(1, false, false).is_fenced);
         }
     }
 
