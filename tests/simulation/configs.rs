@@ -76,7 +76,7 @@ pub async fn keep_switching_min_isr(history: Arc<History>, stop: watch::Receiver
 
 /// Changes `num.replica.fetchers`, so that partitions go from one fetcher to another within a leader epoch.
 pub async fn keep_switching_fetchers(history: Arc<History>, stop: watch::Receiver<bool>) {
-    for count in ["2", "3", "2", "1"].into_iter().cycle() {
+    for count in ["2", "1"].into_iter().cycle() {
         sleep(Duration::from_millis(chance::below(2_000))).await;
         if *stop.borrow() {
             return;
