@@ -326,7 +326,7 @@ impl Admin {
     }
 
     /// Requests a preferred leader election for all partitions.
-    async fn elect(&mut self) {
+    pub async fn elect(&mut self) {
         self.ask_for_elections(Client::anybody(), 0).await;
     }
 

@@ -38,7 +38,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 47] = [
+const RULES_OF_STORIES: [(&str, &str); 48] = [
     ("TakeBackInHandover", "election-interrupts-handover"),
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
@@ -60,6 +60,7 @@ const RULES_OF_STORIES: [(&str, &str); 47] = [
     ("AwaitMissing", "last-leader-lacks-end"),
     ("AwaitMissing", "last-leader-is-restored"),
     ("CheckNewestImage", "slow-coordinator-and-new-topic"),
+    ("CheckNewestImage", "replaced-coordinator-and-new-topic"),
     ("CompareLogEnds", "hole-is-not-copied"),
     ("CompareLogEnds", "last-leader-lacks-end"),
     ("CompareLogEnds", "all-lost-power"),

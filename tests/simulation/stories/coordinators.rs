@@ -1,8 +1,9 @@
 //! Stories about the offsets of groups, and about transactions.
 
+use crate::admins::Admin;
 use crate::client::{Client, TRANSACTION};
 use crate::cluster::CONTROLLER;
-use crate::committers::Committer;
+use crate::committers::{Committer, commit_request, send_commit};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, lose_unflushed_changes, take_copy};
 use crate::members::scenes::come_and_go_without_followers;
@@ -11,7 +12,7 @@ use crate::readers::read_all;
 use crate::replicas;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, Stage, Story, story};
 use crate::topics;
-use crate::topics::{NUMBERS, PARTS};
+use crate::topics::{LONG, NUMBERS, PARTS};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::{disk, net};
 use ottla_schema::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
@@ -24,6 +25,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Story] = &[
+    story("replaced-coordinator-and-new-topic", CLUSTER, |stage| {
+        Box::pin(replaced_coordinator_and_new_topic(stage))
+    }),
     story("share-consumers-leave", CLUSTER, |stage| {
         Box::pin(share_consumers_leave(stage))
     }),
@@ -488,6 +492,37 @@ async fn commit_beside_deleted_topic(stage: &Stage) {
         stage
             .history
             .wrong(format_args!("the other topic is refused: {other:?}"));
+    }
+}
+
+/// While all brokers are slow to apply metadata, a coordinator is replaced, and then a topic is created. The old coordinator must not
+/// accept an offset for it, because the new one may load before it knows that topic.
+async fn replaced_coordinator_and_new_topic(stage: &Stage) {
+    stage.commit(1).await;
+    stage.let_lead(1).await;
+    stage.commit(2).await;
+    let mut admin = Admin::new(stage.history.clone());
+    admin.move_all_to(&[2, 3, 1]).await;
+    sleep(Duration::from_secs(1)).await;
+    for (broker, slowness_ms) in [(1, 3_000), (2, 20_000), (3, 20_000)] {
+        let life = stage.cluster.life(broker).expect("a node that runs");
+        life.slowness_ms.store(slowness_ms, Ordering::Relaxed);
+    }
+    // The brokers are busy with this change while the next two arrive.
+    admin.move_to(NUMBERS.partition(0), &[3, 2, 1]).await;
+    sleep(Duration::from_millis(200)).await;
+    admin.elect().await;
+    LONG.create().await;
+    let (mut client, mut request) = (Client::new("group", ""), commit_request("group", 3));
+    request.topics[0].name = LONG.name.into();
+    let ends = || [0, 1].map(|index| replicas::end_of(1, &format!("{}-{index}", topics::INTERNAL[0])));
+    let before = ends();
+    for _ in 0..150 {
+        send_commit(&mut client, 1, &request).await;
+        sleep(Duration::from_millis(100)).await;
+    }
+    if ends() != before {
+        stage.history.wrong("the old coordinator has written the offset");
     }
 }
 

@@ -82,6 +82,7 @@ impl GroupCoordinators {
         within: Within,
         command: Command,
     ) -> Result<Reply, ErrorCode> {
+        self.topic.check_not_replaced(partition)?;
         self.topic.coordinators.run_within(partition, within, command).await
     }
 

@@ -10,6 +10,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::machine::{Machine, Written};
 use ottla_base::record::compress::Compression;
 use ottla_base::system;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
 use ottla_decisions::group::hash;
 use ottla_decisions::metadata::{Changes, CoordinatorInputs, Image};
@@ -60,6 +61,7 @@ pub struct Topic<M: Machine> {
     pub(super) node_id: NodeId,
     pub replicas: Arc<Replicas>,
     pub coordinators: Arc<Coordinators<M>>,
+    published: Arc<Published>,
     clock: SharedClock,
     /// Number of partitions when this broker first saw the topic; 0 if there is no topic. As in Kafka, partitions that
     /// are added later count only after a restart. Otherwise existing groups would move.
@@ -91,6 +93,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
             node_id: host.node_id,
             replicas: host.replicas.clone(),
             coordinators: Coordinators::new(maker, host.clock.clone()),
+            published: host.published.clone(),
             clock: host.clock.clone(),
             partitions: AtomicI32::new(0),
         }
@@ -107,7 +110,20 @@ impl<M: Machine<Record: Written>> Topic<M> {
     pub async fn run(&self, image: &Image, name: &str, command: M::Command) -> Result<M::Reply, ErrorCode> {
         // Without the topic there is no coordinator.
         let partition = self.partition_of(image, name).ok_or(ErrorCode::NotCoordinator)?;
+        self.check_not_replaced(partition)?;
         self.coordinators.run(partition, command).await
+    }
+
+    /// Fails if this broker is still applying metadata that replaces this coordinator. Commands are checked against that metadata.
+    /// So they could name a topic that the next coordinator does not know yet, and takes for a deleted one.
+    pub(super) fn check_not_replaced(&self, index: PartitionId) -> Result<(), ErrorCode> {
+        let newest = self.published.newest();
+        let known = newest.topic(self.name).and_then(|topic| topic.partition(index));
+        let is_replaced = known.map(|known| known.leader_epoch) > self.coordinators.epoch(index);
+        if is_replaced && holds(Rule::CheckNewestImage) {
+            return Err(ErrorCode::NotCoordinator);
+        }
+        Ok(())
     }
 
     /// Flushes a partition whose coordinator runs on this broker.
