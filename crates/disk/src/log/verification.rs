@@ -13,11 +13,20 @@ use ottla_base::record::validate::{Origin, Rejection};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Identifies a verification. Issued before the coordinator is asked, and checked with the first batch of the
 /// transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Guard(u64);
+
+impl Guard {
+    /// No two guards of a process are equal. A request may still wait with one after its log was truncated or replaced.
+    fn unique() -> Guard {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Guard(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
 
 /// Proof that a batch may begin a transaction, or that a marker may end a hanging one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,17 +72,14 @@ pub struct Verification {
 /// The pending verifications of a partition, by producer.
 #[derive(Clone, Debug, Default)]
 pub struct Verifications {
-    /// Number of the last guard that was issued.
-    last: u64,
     by_producer: HashMap<ProducerId, Verification>,
 }
 
 impl Verifications {
     /// Starts a verification, or joins the producer's pending one, so that several requests in flight share one guard.
     pub fn begin(&mut self, beginner: &Beginner, now: Timestamp) -> Guard {
-        self.last += 1;
         let fresh = Verification {
-            guard: Guard(self.last),
+            guard: Guard::unique(),
             epoch: beginner.epoch,
             lowest_sequence: beginner.first_sequence,
             own_epochs: beginner.own_epochs,
@@ -119,8 +125,7 @@ impl Verifications {
     /// coordinators do not tell, so the producer has to repeat its request.
     pub fn withdraw(&mut self, producer: ProducerId) {
         if let Some(known) = self.by_producer.get_mut(&producer) {
-            self.last += 1;
-            (known.guard, known.was_withdrawn) = (Guard(self.last), true);
+            (known.guard, known.was_withdrawn) = (Guard::unique(), true);
         }
     }
 

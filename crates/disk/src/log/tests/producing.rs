@@ -235,6 +235,31 @@ fn offsets_whose_verification_is_late_do_not_join_the_next_transaction() {
 }
 
 #[test]
+fn a_verification_from_before_a_truncation_does_not_count_for_the_next_transaction() {
+    let world = World::new();
+    world.fill(2);
+    let beginner = Beginner {
+        id: 5,
+        epoch: 0,
+        first_sequence: 0,
+        own_epochs: false,
+    };
+    let begin = || world.log.begin_verification(&beginner, NOW).unwrap().unwrap();
+    let late = begin();
+    world.log.truncate_to(1, NOW).unwrap();
+    for (proof, is_accepted) in [(late, false), (begin(), true)] {
+        let how = How {
+            proof,
+            ..How::client(0)
+        };
+        assert_eq!(
+            world.log.append(&transactional(5, 0, 0), &how, NOW).is_ok(),
+            is_accepted
+        );
+    }
+}
+
+#[test]
 fn a_transaction_can_only_begin_with_a_valid_verification() {
     let world = World::new();
     let begin = |epoch, first_sequence, own_epochs| {
