@@ -117,7 +117,7 @@ impl Log {
     /// Flushes everything below an offset, and stores the new recovery point in the checkpoint.
     pub(crate) fn flush_for_good(&self, up_to: Offset, now: Timestamp) -> Result<(), Rejection> {
         self.flush(up_to, now)?;
-        self.guarded(self.in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point())))
+        self.raise_in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point()))
     }
 
     /// Flushes the log start offset and stores it in the checkpoint, unless the name of the first segment tells it.
@@ -126,7 +126,20 @@ impl Log {
             return Ok(());
         };
         self.guarded(start::flush(&self.folder))?;
-        self.guarded(self.in_checkpoint(|dir, log| dir.raise_log_start(log, start)))
+        self.raise_in_checkpoint(|dir, log| dir.raise_log_start(log, start))
+    }
+
+    /// Like `in_checkpoint`, but does nothing if the log was deleted meanwhile. The entry may belong to a new topic of the same name by then.
+    fn raise_in_checkpoint(
+        &self,
+        raise: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>,
+    ) -> Result<(), Rejection> {
+        self.guarded(self.in_checkpoint(|dir, log| {
+            if self.closed.load(Ordering::Acquire) {
+                return Ok(());
+            }
+            raise(dir, log)
+        }))
     }
 
     /// Changes this log's entry in the checkpoints of its log dir. Does nothing if no checkpoint covers the log.

@@ -752,6 +752,20 @@ fn a_requested_move_does_not_create_an_empty_log_in_place_of_one_that_is_offline
 }
 
 #[test]
+fn a_deleted_log_does_not_write_its_offsets_into_the_checkpoints_of_a_new_topic() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    let old = broker.dirs.hosted("t", 0).unwrap();
+    old.log.delete_records(2).unwrap();
+    broker.dirs.delete("t", 0, NOW).unwrap();
+    broker.create(0);
+    // The end of a move does this, and may have begun before the deletion.
+    old.log.keep_log_start().unwrap();
+    assert_eq!(old.dir.in_checkpoint(checkpoint::LOG_STARTS, &("t".into(), 0)), None);
+}
+
+#[test]
 fn deleting_a_log_during_a_flush_does_not_take_its_log_dir_offline() {
     for deleted in [true, false] {
         let broker = Broker::start();
