@@ -497,7 +497,11 @@ impl Leader {
             follower.caught_up = follower.caught_up.max(Some(last.at));
         }
         let before = follower.log.replace((fetch.offset, fetch.log_start));
-        follower.broker_epoch = fetch.broker_epoch;
+        follower.broker_epoch = match active.get(&fetch.id) {
+            // Below metadata version 3.5, fetches name no epoch. A proposal must name one nevertheless.
+            Some(registered) if fetch.broker_epoch == ANY_EPOCH => *registered,
+            _ => fetch.broker_epoch,
+        };
         let seen = follower
             .last_fetch
             .map_or(leader_end, |last| last.leader_end.max(leader_end));

@@ -115,22 +115,23 @@ fn a_follower_with_all_committed_records_joins_the_isr_and_is_waited_for() {
 
 #[test]
 fn a_repeated_proposal_names_the_broker_epoch_in_which_the_follower_had_the_records() {
-    let mut world = World::new(&[1, 2]);
-    world.fetch(2, 100).unwrap();
-    world.fetch(3, 100).unwrap();
-    assert!(world.leader.expand(3, 100, &world.active));
-    world.active.insert(3, 31);
-    let after_power_failure = FollowerFetch {
-        id: 3,
-        broker_epoch: 31,
-        offset: 0,
-        log_start: 0,
-    };
-    let fetched = world
-        .leader
-        .fetched(&after_power_failure, 100, &world.active, world.now);
-    assert!(fetched.is_ok());
-    assert_eq!(world.proposed(), Some(vec![(1, 10), (2, 20), (3, 30)]));
+    for named in [[30, 31], [ANY_EPOCH; 2]] {
+        let mut world = World::new(&[1, 2]);
+        world.fetch(2, 100).unwrap();
+        // The second fetch follows a power failure.
+        for (registered, broker_epoch, offset) in [(30, named[0], 100), (31, named[1], 0)] {
+            world.active.insert(3, registered);
+            let fetch = FollowerFetch {
+                id: 3,
+                broker_epoch,
+                offset,
+                log_start: 0,
+            };
+            world.leader.fetched(&fetch, 100, &world.active, world.now).unwrap();
+            world.leader.expand(3, 100, &world.active);
+        }
+        assert_eq!(world.proposed(), Some(vec![(1, 10), (2, 20), (3, 30)]));
+    }
 }
 
 #[test]
