@@ -53,6 +53,7 @@ impl ShareCoordinators {
         operation: StateOperation,
     ) -> Result<ShareState, ShareError> {
         let index = self.partition_of(image, key).ok_or(ErrorCode::NotCoordinator)?;
+        self.topic.check_not_replaced(index)?;
         let initializes = matches!(operation, StateOperation::Initialize { .. });
         let command = Command::On(key.clone(), operation);
         let Reply::State(result) = self.topic.coordinators.run(index, command).await? else {
