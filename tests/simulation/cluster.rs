@@ -136,6 +136,7 @@ const OF_QUORUM: &[(&str, &str)] = &[
     ("log.flush.start.offset.checkpoint.interval.ms", "60000"),
 ];
 
+/// For `Layout::has_small_responses`.
 const SMALL_RESPONSES: &[(&str, &str)] = &[
     ("replica.fetch.response.max.bytes", "1500"),
     ("replica.fetch.max.bytes", "1000"),

@@ -1,4 +1,4 @@
-//! Stories about requests that take effect after their client has moved on.
+//! Stories about requests that take effect after their sender has moved on.
 
 use crate::admins::Admin;
 use crate::client::{Client, GROUP};
@@ -270,6 +270,7 @@ async fn isr_change_is_repeated(stage: &Stage) {
     stage.judge(partition).await;
 }
 
+/// Lets this many AlterPartition requests through. The leader gives up on all later ones.
 fn lose_isr_changes_after(timely: u32) {
     set_delay(Some(Delay {
         api_key: AlterPartitionRequest::KEY,

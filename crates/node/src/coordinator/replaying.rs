@@ -87,12 +87,14 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
                 if slice.first_offset > next {
                     // Nothing may be left of an ABORT marker. A committed transaction ends with its marker, which compaction keeps.
                     // Most gaps come from compaction, so an index that cannot be read must not stop the replay.
-                    let is_aborted = |producer: &ProducerId, first: &mut Offset| {
-                        matches!(outcome(&log, (*producer, *first), slice.first_offset), Ok(Some(false)))
-                    };
-                    for (producer, _) in open.extract_if(.., is_aborted) {
-                        apply(next, Event::Ended(producer, false));
-                    }
+                    open.retain(|&producer, &mut first| {
+                        let is_aborted =
+                            matches!(outcome(&log, (producer, first), slice.first_offset), Ok(Some(false)));
+                        if is_aborted {
+                            apply(next, Event::Ended(producer, false));
+                        }
+                        !is_aborted
+                    });
                 }
                 // A flipped bit in an offset must not make the replay skip segments.
                 let limit = slice.next_segment().unwrap_or(end);
