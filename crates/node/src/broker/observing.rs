@@ -114,8 +114,16 @@ async fn prepare(
         .await
         .ok()
         .and_then(|offset| *offset);
+    let (published, node_id) = (&services.metadata.published, services.metadata.config().node_id);
+    // A registration that changes very many partitions takes several batches, and its own record comes last.
+    let is_complete = |image: &Image| {
+        image
+            .broker(node_id)
+            .is_none_or(|own| Some(own.epoch) >= registered)
+            .then_some(())
+    };
     match registered {
-        Some(offset) if services.metadata.published.wait_for(offset).await => Ok(()),
+        Some(offset) if published.wait_for(offset).await && published.wait_until(is_complete).await.is_some() => Ok(()),
         _ => Err("the node stopped before this broker was registered".into()),
     }
 }
