@@ -531,8 +531,9 @@ impl Hosting {
         let mut settings = SettingsOf::new(image, broker);
         // A leader must never combine its ISR with a lower `min.insync.replicas` than the controller had for it. It would commit
         // records without the eligible replicas. So a lower value is applied after the partitions, and all else before.
-        let is_lower = |old: &LogSettings, new: &LogSettings| new.min_insync_replicas < old.min_insync_replicas;
-        self.apply_configs(image, changes, &mut settings, |old, new| !is_lower(old, new));
+        self.apply_configs(image, changes, &mut settings, |old, new| {
+            Some(without_lower_min_isr(old, new))
+        });
         let (mut to_make, mut settled) = (false, Vec::new());
         for (id, index) in &changes.partitions {
             if let Some(topic) = image.topic_by_id(*id) {
@@ -550,7 +551,10 @@ impl Hosting {
             // Notified last, because the task that creates logs would block the planning of others.
             self.planned.notify_one();
         }
-        self.apply_configs(image, changes, &mut settings, is_lower);
+        let if_lower = |old: &LogSettings, new: Arc<LogSettings>| {
+            (new.min_insync_replicas < old.min_insync_replicas).then_some(new)
+        };
+        self.apply_configs(image, changes, &mut settings, if_lower);
     }
 
     /// Applies the metadata of one partition. Returns `true` if its log must still be created.
@@ -756,13 +760,13 @@ impl Hosting {
     }
 
     /// Applies changed configs to the logs. Broker configs can change every topic, because they are the defaults.
-    /// `is_due` gets the old and the new settings of a log.
+    /// `choose` gets the old and the new settings of a log, and returns those that apply now, or `None` to keep the old ones.
     fn apply_configs(
         &self,
         image: &Image,
         changes: &Changes,
         settings: &mut SettingsOf<'_>,
-        is_due: impl Fn(&LogSettings, &LogSettings) -> bool,
+        choose: impl Fn(&LogSettings, Arc<LogSettings>) -> Option<Arc<LogSettings>>,
     ) {
         let kinds = |kind| changes.configs.iter().filter(move |resource| resource.kind == kind);
         let all = kinds(ResourceKind::Broker).next().is_some();
@@ -775,12 +779,12 @@ impl Hosting {
         let concerns = |topic: &Topic| all || named.contains(&topic.name.as_str());
         let changed = |id| image.topic_by_id(id).filter(|topic| concerns(topic));
         self.replicas
-            .configure_planned(|id| Some(settings.compute(&changed(id)?.name)), &is_due);
+            .configure_planned(|id| Some(settings.compute(&changed(id)?.name)), &choose);
         for partition in self.replicas.all() {
             if let Some(new) = changed(partition.topic_id).map(|topic| settings.of(topic))
-                && is_due(&partition.log().settings(), &new)
+                && let Some(chosen) = choose(&partition.log().settings(), new)
             {
-                partition.set_settings(new);
+                partition.set_settings(chosen);
             }
         }
     }
@@ -847,6 +851,14 @@ impl Maker {
         let failed = self.dirs.failed_dir_of(&plan.topic, plan.index);
         failed.or(is_lost.then_some(directory::LOST))
     }
+}
+
+/// The new settings, but with the old `min.insync.replicas` if that is higher.
+fn without_lower_min_isr(old: &LogSettings, mut new: Arc<LogSettings>) -> Arc<LogSettings> {
+    if new.min_insync_replicas < old.min_insync_replicas {
+        Arc::make_mut(&mut new).min_insync_replicas = old.min_insync_replicas;
+    }
+    new
 }
 
 #[cfg(test)]

@@ -208,18 +208,18 @@ impl Replicas {
         planned.map(|(key, _)| *key).collect()
     }
 
-    /// Changes the settings of logs that are not created yet.
+    /// Changes the settings of logs that are not created yet. `choose` is that of `Hosting::apply_configs`.
     pub fn configure_planned(
         &self,
         settings: impl Fn(Uuid) -> Option<Arc<LogSettings>>,
-        is_due: impl Fn(&LogSettings, &LogSettings) -> bool,
+        choose: impl Fn(&LogSettings, Arc<LogSettings>) -> Option<Arc<LogSettings>>,
     ) {
         for key in self.planned() {
             let Some(settings) = settings(key.0) else { continue };
             self.settled(key, |found| {
                 // If its log was created meanwhile, the caller configures it next.
                 if let Some(Held::Planned(planned)) = found
-                    && is_due(&planned.plan.settings, &settings)
+                    && let Some(settings) = choose(&planned.plan.settings, settings)
                 {
                     let plan = planned.plan.clone();
                     self.plan(Plan { settings, ..plan });

@@ -530,3 +530,16 @@ fn the_default_size_limit_does_not_delete_the_state_of_share_groups() {
         );
     }
 }
+
+#[test]
+fn only_a_lower_min_insync_replicas_waits_for_the_partitions() {
+    let with = |min_insync_replicas, retention_ms| LogSettings {
+        min_insync_replicas,
+        retention_ms,
+        ..LogSettings::default()
+    };
+    for (new, expected) in [(1, 2), (3, 3)] {
+        let first = super::without_lower_min_isr(&with(2, 1_000), Arc::new(with(new, -1)));
+        assert_eq!((first.min_insync_replicas, first.retention_ms), (expected, -1));
+    }
+}
