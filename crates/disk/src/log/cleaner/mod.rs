@@ -370,7 +370,9 @@ impl Work<'_> {
     /// keeps records that the round would remove.
     fn is_outdated(&self) -> bool {
         let now = self.log.settings();
-        let keeps_more = !now.batches.compacted || now.min_compaction_lag_ms > self.settings.min_compaction_lag_ms;
+        let keeps_more = !now.batches.compacted
+            || now.min_compaction_lag_ms > self.settings.min_compaction_lag_ms
+            || now.delete_retention_ms > self.settings.delete_retention_ms;
         keeps_more || self.log.usable().is_err() || !self.log.cleaning.is_current(self.cuts)
     }
 }

@@ -444,6 +444,11 @@ fn compaction_is_abandoned_if_the_log_is_truncated_or_deleted_meanwhile() {
             settings.batches.compacted = false;
             world.log.set_settings(settings.into());
         }),
+        ("keeps tombstones for longer", |world| {
+            let mut settings = LogSettings::clone(&world.log.settings());
+            settings.delete_retention_ms += 1;
+            world.log.set_settings(settings.into());
+        }),
         ("shortened at its start", |world| {
             world.log.delete_records(30).unwrap();
             assert!(world.log.apply_retention(NOW).unwrap() > 0);
