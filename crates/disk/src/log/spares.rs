@@ -71,8 +71,6 @@ pub(crate) struct Spares {
     stopped_at: Option<Bookmark>,
     /// The recovery point before the log was cut.
     flushed_to: Offset,
-    /// Whether the copy has paused because the disk is full.
-    lacks_room: bool,
     /// The markers of transactions that began with a batch from a spare, by offset. The leader may have removed them.
     pub(super) markers: BTreeMap<Offset, SpareBatch>,
 }
@@ -361,11 +359,6 @@ impl Log {
         end.filter(|end| *end > self.end_offset())
     }
 
-    /// Whether the log is being copied again, has spares ahead of it, and has room to go on.
-    pub fn is_passing_spares(&self) -> bool {
-        self.end_of_spares().is_some() && !self.writer().spares.lacks_room
-    }
-
     /// How far the log may reach if this replica is elected in `epoch`. Spares that cannot add a batch do not count. Otherwise
     /// the replica would win each comparison of logs as a follower, and lose it as the leader.
     pub fn end_with_spares(&self, epoch: LeaderEpoch) -> Offset {
@@ -535,7 +528,6 @@ impl Log {
     /// If `room` finds the disk nearly full, deletes the spare that the copy has reached. Later ones
     /// stay, because no other follower may have their records. Fails if they leave no room at all.
     pub(super) fn make_room(&self, room: impl Fn() -> Room, writer: &mut Writer) -> Result<(), Rejection> {
-        writer.spares.lacks_room = false;
         if writer.spares.files.is_empty() || self.usable().is_err() || room() == Room::Enough {
             return Ok(());
         }
@@ -546,7 +538,6 @@ impl Log {
         if files.is_empty() || room() != Room::None {
             return Ok(());
         }
-        writer.spares.lacks_room = true;
         let message =
             "its disk is full, so it cannot copy the missing records. Free some space, or lower the retention";
         Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message))

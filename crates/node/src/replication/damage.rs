@@ -176,7 +176,7 @@ impl Partition {
     pub(super) fn is_being_repaired(&self) -> bool {
         let log = self.log();
         let has_hole = log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until());
-        self.has_other_replicas() && (has_hole || (!self.role().leads && log.is_passing_spares()))
+        self.has_other_replicas() && (has_hole || (!self.role().leads && log.end_of_spares().is_some()))
     }
 
     /// A follower that may have what is damaged here, but has had no chance yet to join the ISR.

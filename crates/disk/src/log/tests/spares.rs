@@ -91,9 +91,7 @@ fn on_a_full_disk_no_spare_is_given_up_for_records_that_are_missing_before_it() 
     std::fs::remove_file(world.path(&first.unwrap())).unwrap();
     world.restart();
     assert!(make_room(&world, Room::Scarce).is_ok());
-    assert!(world.log.is_passing_spares());
     assert!(make_room(&world, Room::None).is_err());
-    assert!(!world.log.is_passing_spares(), "a move to another disk must not wait");
     assert_eq!(world.names().iter().filter(|name| name.ends_with(".spare")).count(), 3);
 }
 
