@@ -17,7 +17,11 @@ use ottla_schema::write_txn_markers_response::{
 };
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::timeout_at;
+
+/// No marker of a request is written later than this. It is short, because a coordinator repeats its request at once if the connection breaks.
+const HELD_UP: Duration = Duration::from_secs(1);
 
 /// Writes transaction markers on this broker.
 pub struct MarkerWriter {
@@ -28,13 +32,13 @@ pub struct MarkerWriter {
 impl MarkerWriter {
     /// Writes all markers first, then waits until all in-sync replicas have them.
     ///
-    /// If a disk holds this up for long, the remaining markers are refused. Their coordinator may have sent them again
+    /// If a disk holds this up, the remaining markers are refused. Their coordinator may have sent them again
     /// meanwhile, so they could end the next transaction of the same epoch.
     pub async fn write(&self, request: WriteTxnMarkersRequest, proof: Proof) -> WriteTxnMarkersResponse {
         let image = self.host.published.image();
         let patience = milliseconds((self.host.config)().request_timeout_ms());
         let (began, mut is_first) = (Instant::now(), true);
-        let mut is_late = || !std::mem::take(&mut is_first) && began.elapsed() >= patience / 2;
+        let mut is_late = || !std::mem::take(&mut is_first) && began.elapsed() >= HELD_UP.min(patience);
         let append = |marker| self.append_all(&image, marker, proof, &mut is_late);
         let written: Vec<_> = request.markers.into_iter().map(append).collect();
         let deadline = Instant::now() + patience;
