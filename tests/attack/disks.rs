@@ -3,11 +3,16 @@
 use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, DIRS, PATIENCE};
+use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT};
+use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
+use ottla_base::record::build::BatchSpec;
 use ottla_schema::metadata_response::MetadataResponse;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+
+/// The resource type of broker configs.
+const BROKER: i8 = 4;
 
 #[test]
 fn creating_a_topic_on_a_slow_disk_does_not_delay_other_clients() {
@@ -48,4 +53,37 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
     faults.syncs_fail(true);
     let is_alone = |metadata: &MetadataResponse| metadata.topics[0].partitions[0].isr_nodes == [1];
     cluster.client(1).metadata_when(is_alone).unwrap();
+}
+
+#[test]
+fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
+    let mut cluster = Cluster::start(&[("log.flush.interval.messages", "1"), PATIENT[0]]);
+    let faults = Faults::new(&cluster.home(2));
+    // A later change of the partition's metadata would wait for the flush. Brokers with one log dir do not report it.
+    let [first, second] = [1, 2].map(|node| cluster.home(node).join(DIRS[0]).display().to_string());
+    cluster.take(1).stop();
+    cluster.take(2).stop();
+    cluster.start_broker_with(1, |start| start.set("log.dirs", &first));
+    cluster.start_broker_with(2, |start| faults.under(start.set("log.dirs", &second)));
+    let produce = |topic| {
+        let records = batch("r", 1, 10, BatchSpec::default());
+        let answer = cluster.client(1).produce_with(1, topic, 0, records);
+        assert_eq!(answer.unwrap().error_code, 0);
+    };
+    cluster.create_topic("hangs", &[1, 2]);
+    produce("hangs");
+    cluster.until_same(1, 2, "hangs");
+    faults.only_in("hangs-0/00000000000000000000.log");
+    faults.syncs_take(PATIENCE * 10);
+    produce("hangs");
+    let until = Instant::now() + PATIENCE;
+    while faults.syncs() == 0 {
+        assert!(Instant::now() < until, "the follower does not flush");
+        std::thread::yield_now();
+    }
+    let changed = cluster.client(1).set_config(BROKER, "", "num.replica.fetchers", "2");
+    assert_eq!(changed.unwrap(), 0);
+    cluster.create_topic("t", &[1, 2]);
+    produce("t");
+    cluster.until_same(1, 2, "t");
 }

@@ -23,7 +23,7 @@ use ottla_base::types::NodeId;
 use ottla_decisions::metadata::{Changes, Image};
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -60,6 +60,8 @@ struct Post {
     followed: Mutex<Followed>,
     /// Wakes the fetcher when it has new partitions or the throttle may have changed.
     changed: Notify,
+    /// Set when other fetchers take over all its partitions. Its task is aborted, but still runs until it has to wait.
+    is_retired: AtomicBool,
 }
 
 /// The leader, and the number of the fetcher among those for this leader.
@@ -72,8 +74,6 @@ struct Running {
     places: HashMap<Key, FetcherKey>,
     /// Value of `num.replica.fetchers` when the partitions were assigned.
     each: usize,
-    /// Each task holds a receiver of the last of these until it ends. A new one is added when the partitions are distributed anew.
-    generations: Vec<watch::Sender<()>>,
     /// Set by `stop`, so that later metadata starts no new fetchers.
     stopped: bool,
 }
@@ -82,6 +82,8 @@ struct Running {
 pub struct Fetchers {
     around: Arc<Surroundings>,
     running: Mutex<Running>,
+    /// Each task holds a receiver until it ends.
+    alive: watch::Sender<()>,
 }
 
 impl Fetchers {
@@ -103,6 +105,7 @@ impl Fetchers {
         Fetchers {
             around: Arc::new(around),
             running: Mutex::default(),
+            alive: watch::Sender::new(()),
         }
     }
 
@@ -128,7 +131,7 @@ impl Fetchers {
             .max(1);
         // `num.replica.fetchers` can change while the broker runs. Then all partitions are distributed anew.
         if std::mem::replace(&mut running.each, each) != each {
-            for key in running.begin_generation() {
+            for key in running.retire_all() {
                 self.place(&mut running, image, &key);
             }
         }
@@ -166,24 +169,17 @@ impl Fetchers {
             running.leave(key);
         }
         running.places.insert(*key, place);
-        let (post, _) = running
-            .posts
-            .entry(place)
-            .or_insert_with(|| self.spawn(place, &running.generations));
+        let (post, _) = running.posts.entry(place).or_insert_with(|| self.spawn(place));
         post.followed.lock().follow(*key, partition.leader_epoch);
         post.changed.notify_one();
     }
 
     /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
-    fn spawn(&self, place: FetcherKey, generations: &[watch::Sender<()>]) -> (Arc<Post>, JoinHandle<()>) {
+    fn spawn(&self, place: FetcherKey) -> (Arc<Post>, JoinHandle<()>) {
         let (around, post) = (self.around.clone(), Arc::new(Post::default()));
-        let given = post.clone();
-        let mut earlier = generations.to_vec();
-        let own = earlier.pop().map(|own| own.subscribe());
+        let (given, alive) = (post.clone(), self.alive.subscribe());
         let task = system::spawn(async move {
-            let _own = own;
-            // An earlier fetcher may still be changing a log in the same leader epoch. It could remove what this one has copied.
-            all_ended(earlier).await;
+            let _alive = alive;
             let mut registered = around.broker_epoch.subscribe();
             let Some(epoch) = registered
                 .wait_for(Option::is_some)
@@ -208,29 +204,22 @@ impl Fetchers {
 
     /// Stops all fetchers. Nothing is appended any more after this returns.
     pub async fn stop(&self) {
-        let generations = {
+        {
             let mut running = self.running.lock();
             running.stopped = true;
-            running.begin_generation();
-            running.generations.clone()
-        };
-        all_ended(generations).await;
-    }
-}
-
-/// Waits until the tasks of these generations have ended. One that was aborted still runs until it has to wait.
-async fn all_ended(generations: Vec<watch::Sender<()>>) {
-    for generation in generations {
-        generation.closed().await;
+            running.retire_all();
+        }
+        self.alive.closed().await;
     }
 }
 
 impl Running {
     /// Aborts all fetchers, and returns their partitions.
-    fn begin_generation(&mut self) -> Vec<Key> {
-        self.posts.drain().for_each(|(_, (_, task))| task.abort());
-        self.generations.retain(|generation| !generation.is_closed());
-        self.generations.push(watch::Sender::new(()));
+    fn retire_all(&mut self) -> Vec<Key> {
+        for (_, (post, task)) in self.posts.drain() {
+            post.is_retired.store(true, Ordering::Release);
+            task.abort();
+        }
         self.places.drain().map(|(key, _)| key).collect()
     }
 

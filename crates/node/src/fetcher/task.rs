@@ -297,7 +297,19 @@ impl Fetcher {
         key: &Key,
         act: impl FnOnce(&Partition) -> Result<Standing, Rejection>,
     ) -> Result<Standing, Rejection> {
-        catch_unwind(AssertUnwindSafe(|| act(&*self.partition(key)?)))
+        let act_alone = || {
+            // After a change of `num.replica.fetchers`, two fetchers know this log in the same leader epoch. The old one could
+            // remove what the new one has copied. So it checks under the claim that it has not been replaced.
+            let partition = self.partition(key)?;
+            match partition.claim_for_fetcher() {
+                Some(_claim) if !self.post.is_retired.load(Ordering::Acquire) => act(&partition),
+                _ => Err(Rejection::new(
+                    ErrorCode::FencedLeaderEpoch,
+                    "another fetcher has its log",
+                )),
+            }
+        };
+        catch_unwind(AssertUnwindSafe(act_alone))
             .unwrap_or_else(|_| Err(Rejection::new(ErrorCode::UnknownServerError, "it broke off")))
     }
 

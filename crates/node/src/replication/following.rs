@@ -17,7 +17,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
 use ottla_schema::fetch_response::AbortedTransaction;
 use std::ops::Range;
-use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 use tracing::warn;
 
 /// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
@@ -51,6 +51,17 @@ pub(super) struct FollowerMemory {
     flushed_in: AtomicI32,
     /// Its leader, if that has fewer records (`comparing.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
     pub ahead_of: AtomicI32,
+    /// Whether a `FetcherClaim` exists.
+    is_claimed: AtomicBool,
+}
+
+/// While this lives, no other fetcher works on the partition. It is not a lock, because a fetcher must not wait for one whose disk hangs.
+pub(crate) struct FetcherClaim<'a>(&'a AtomicBool);
+
+impl Drop for FetcherClaim<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Release);
+    }
 }
 
 impl FollowerMemory {
@@ -65,6 +76,7 @@ impl FollowerMemory {
             uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
             ahead_of: AtomicI32::new(-1),
+            is_claimed: AtomicBool::new(false),
         }
     }
 
@@ -170,6 +182,12 @@ pub struct Diverging {
 }
 
 impl Partition {
+    /// Returns `None` if another fetcher is working on this partition.
+    pub(crate) fn claim_for_fetcher(&self) -> Option<FetcherClaim<'_>> {
+        let is_claimed = &self.as_follower.is_claimed;
+        (!is_claimed.swap(true, Ordering::Acquire)).then(|| FetcherClaim(is_claimed))
+    }
+
     /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, if the log has failed,
     /// or if a flush that is due fails.
     pub fn standing(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
