@@ -74,6 +74,11 @@ const MODELS: &[Model] = &[
         usual: 200,
     },
     Model {
+        name: "late-deletions",
+        run: truncations::delete_late,
+        usual: 200,
+    },
+    Model {
         name: "decisions",
         run: decisions::run,
         usual: 500,

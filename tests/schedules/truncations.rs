@@ -60,6 +60,19 @@ pub fn end_a_purge(scene: &Scene) {
     assert!(log.log_start() <= END, "the new record was deleted");
 }
 
+/// A leader gets DeleteRecords, but becomes a follower and has to copy records again before the deletion runs.
+pub fn delete_late(scene: &Scene) {
+    let log = scene.partition(1, LogSettings::default()).log();
+    append(&log, 0);
+    log.advance_high_watermark(END);
+    let deleting = log.clone();
+    let deletion = shuttle::thread::spawn(move || deleting.delete_records(END).is_ok());
+    log.truncate_to(DIVERGES, NOW).expect("a log that works");
+    deletion.join().expect("the deletion ends");
+    let (start, end) = (log.log_start(), log.end_offset());
+    assert!(start <= end, "the log begins at {start} and ends at {end}");
+}
+
 /// After a start, retention has to read the timestamps of the segments from their files.
 fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
     let how = OpenHow {

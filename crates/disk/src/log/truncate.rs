@@ -49,16 +49,17 @@ impl Log {
     /// the partition's folder. Kafka reads it from a checkpoint of the log dir instead, which the caller must write. A
     /// negative `before` means the high watermark. Returns the new log start offset.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
-        let high_watermark = self.high_watermark();
-        let before = if before < 0 { high_watermark } else { before };
-        if before > high_watermark {
-            return Err(ReadError::OutOfRange {
-                log_start: self.log_start(),
-                end: high_watermark,
-            });
-        }
+        let before = if before < 0 { self.high_watermark() } else { before };
         {
+            // Checked under the lock, because this replica may have become a follower that truncates its log.
             let writer = self.writer();
+            let high_watermark = self.high_watermark();
+            if before > high_watermark {
+                return Err(ReadError::OutOfRange {
+                    log_start: self.log_start(),
+                    end: high_watermark,
+                });
+            }
             if before > self.log_start() {
                 self.cut_start(&writer, before)?;
             }
