@@ -172,13 +172,6 @@ impl Partition {
         self.held().expects_followers(&self.brokers)
     }
 
-    /// Whether the log lacks records that another replica may have, or is being copied again and still has spares ahead of it.
-    pub(super) fn is_being_repaired(&self) -> bool {
-        let log = self.log();
-        let has_hole = log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until());
-        self.has_other_replicas() && (has_hole || (!self.role().leads && log.end_of_spares().is_some()))
-    }
-
     /// A follower that may have what is damaged here, but has had no chance yet to join the ISR.
     pub(crate) fn awaited_follower(&self) -> Option<NodeId> {
         let held = self.held();
@@ -219,6 +212,14 @@ impl Held {
     /// Whether a leader waits for a follower that may have what it has lost. That is of no use if it cannot step aside.
     pub(super) fn waits_for_lost_records(&self, brokers: &Brokers) -> bool {
         !self.log.settings().unclean_leader_election && brokers.can_report_log_dirs()
+    }
+
+    /// Whether the log lacks records that another replica may have, or is being copied again and still has spares ahead of it.
+    /// A copy in another log dir would neither know where records are missing, nor have the spares.
+    pub(super) fn is_being_repaired(&self) -> bool {
+        let log = &self.log;
+        let has_hole = log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until());
+        self.directory.is_some() && (has_hole || (!self.role.leads && log.end_of_spares().is_some()))
     }
 
     fn awaits_repair(&self, brokers: &Brokers) -> bool {

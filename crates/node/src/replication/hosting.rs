@@ -708,9 +708,8 @@ impl Hosting {
         let partition = self.replicas.get(log.topic_id(), log.partition());
         if partition
             .as_ref()
-            .is_some_and(|partition| partition.is_being_repaired())
+            .is_some_and(|partition| partition.held().is_being_repaired())
         {
-            // The copy would neither know where records are missing, nor have the spares.
             return Ok(0);
         }
         let committed = log.high_watermark();

@@ -330,7 +330,8 @@ impl Partition {
     /// Replaces the log if `replace` returns a new one. Appends wait meanwhile. Returns whether the log was replaced.
     pub(crate) fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<Log>>, E>) -> Result<bool, E> {
         let mut held = self.held.write();
-        let log = replace()?;
+        // A repair may have begun since the caller has looked.
+        let log = if held.is_being_repaired() { None } else { replace()? };
         let replaced = log.is_some();
         if let Some(log) = log {
             log.set_follower(!held.is_elected());

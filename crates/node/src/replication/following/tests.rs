@@ -455,6 +455,17 @@ fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
 }
 
 #[test]
+fn a_log_that_has_got_spares_during_its_move_is_not_replaced() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let log = partition.log();
+    let replace = || partition.replace_log(|| Ok::<_, ()>(Some(log.clone())));
+    assert_eq!(replace(), Ok(true));
+    log.truncate_fully_to_copy(0, 0).unwrap();
+    assert_eq!(replace(), Ok(false));
+}
+
+#[test]
 fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() {
     for replicas in [vec![OWN, LEADER], vec![OWN]] {
         let folder = Scratch::make().unwrap();
