@@ -94,10 +94,10 @@ pub trait Written: Sized {
 }
 
 /// Generates the enum `Record` and its codec. Each line of its argument has a variant, the types of its key and value,
-/// and a function that chooses the version in which a value is written.
+/// and a function that chooses the version in which a value is written. After `|` comes an older type of key with the same fields, which is only read.
 #[macro_export]
 macro_rules! machine_records {
-    ($($name:ident($key:ident, $value:ident) $version:expr;)*) => {
+    ($($name:ident($key:ident $(| $older:ident)?, $value:ident) $version:expr;)*) => {
         // One record of the topic: its key, and its value or `None` for a tombstone.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Record {
@@ -111,7 +111,7 @@ macro_rules! machine_records {
             ) -> Result<Option<Record>, ottla_schema::wire::DecodeError> {
                 let mut key = ottla_schema::wire::Reader::new(key);
                 match key.i16()? {
-                    $(<$key as ottla_schema::Message>::KEY => {
+                    $(<$key as ottla_schema::Message>::KEY $(| <$older as ottla_schema::Message>::KEY)? => {
                         use ottla_schema::Message as _;
                         let key = $key::decode(&mut key, 0)?;
                         let value = value.map($crate::machine::versioned::<$value>).transpose()?;

@@ -20,6 +20,7 @@ use ottla_schema::consumer_group_target_assignment_metadata_key::ConsumerGroupTa
 use ottla_schema::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 use ottla_schema::group_metadata_key::GroupMetadataKey;
 use ottla_schema::group_metadata_value::GroupMetadataValue;
+use ottla_schema::legacy_offset_commit_key::LegacyOffsetCommitKey;
 use ottla_schema::offset_commit_key::OffsetCommitKey;
 use ottla_schema::offset_commit_value::OffsetCommitValue;
 use ottla_schema::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey;
@@ -48,7 +49,7 @@ use ottla_schema::streams_group_topology_key::StreamsGroupTopologyKey;
 use ottla_schema::streams_group_topology_value::StreamsGroupTopologyValue;
 
 records! {
-    Offset(OffsetCommitKey, OffsetCommitValue) offset_version;
+    Offset(OffsetCommitKey | LegacyOffsetCommitKey, OffsetCommitValue) offset_version;
     ClassicGroup(GroupMetadataKey, GroupMetadataValue) |_| 3;
     ConsumerGroup(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue) |_| 0;
     ConsumerPartitions(ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue) |_| 0;
@@ -107,6 +108,16 @@ mod tests {
         }
         assert_eq!(Record::decode(Bytes::from_static(b"\0\x63abc"), None), Ok(None));
         assert!(Record::decode(Bytes::from_static(b"\0"), None).is_err());
+    }
+
+    #[test]
+    fn offsets_in_the_format_of_kafka_0_8_are_read() {
+        let key = Bytes::from_static(b"\0\0\0\x01g\0\x01t\0\0\0\x03");
+        let value = [&[0, 0][..], &42_i64.to_be_bytes(), &[0, 0], &9_i64.to_be_bytes()].concat();
+        let Ok(Some(Record::Offset(key, Some(value)))) = Record::decode(key, Some(value.into())) else {
+            panic!("not read as an offset");
+        };
+        assert_eq!((key.partition, value.offset, value.commit_timestamp), (3, 42, 9));
     }
 
     #[test]
