@@ -43,6 +43,7 @@ const RULES_OF_STORIES: [(&str, &str); 48] = [
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
+    ("DropAbandonedRequests", "large-commit-is-overtaken"),
     ("DoubtOrphans", "orphaned-copy-has-a-hole"),
     ("NameEndBehindHole", "hole-reaches-beyond-the-leaders-end"),
     ("FlagHoles", "all-lack-a-compacted-segment"),

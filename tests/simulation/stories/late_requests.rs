@@ -21,6 +21,7 @@ use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffse
 use ottla_schema::list_offsets_request::ListOffsetsRequest;
 use ottla_schema::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -35,6 +36,9 @@ pub const ALL: &[Story] = &[
         Box::pin(abandoned_config_change(stage))
     }),
     story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
+    story("large-commit-is-overtaken", ALONE, |stage| {
+        Box::pin(large_commit_is_overtaken(stage))
+    }),
     story("deletion-outlasts-a-pause", CLUSTER, |stage| {
         Box::pin(deletion_outlasts_a_pause(stage))
     }),
@@ -90,6 +94,32 @@ async fn abandoned_commits(stage: &Stage) {
     sleep(Duration::from_secs(2)).await;
     let found = committed(&mut client, "g").await;
     if found != 100 {
+        stage.history.wrong(format_args!("the offset has gone back to {found}"));
+    }
+}
+
+/// A large commit waits for a thread. The consumer gives up, and sends a small one through a new connection.
+async fn large_commit_is_overtaken(stage: &Stage) {
+    let mut client = Client::new("consumer", NUMBERS.name);
+    committed(&mut client, "g").await;
+    let coordinator = client.coordinator("g", GROUP).await;
+    let (Ok(mut old), Ok(mut new)) = (client.connect(coordinator).await, client.connect(coordinator).await) else {
+        return stage.history.wrong("no connection to the coordinator");
+    };
+    let mut large = commit_request("g", 10);
+    let partitions = &mut large.topics[0].partitions;
+    partitions[0].committed_metadata = Some("m".repeat(4_000).into());
+    *partitions = vec![partitions[0].clone(); 20];
+    let life = stage.cluster.life(coordinator as u8).expect("a running broker");
+    life.slowness_ms.store(3_000, Ordering::Relaxed);
+    let _ = old.send(&large, 8, PATIENCE).await;
+    sleep(Duration::from_secs(1)).await;
+    life.slowness_ms.store(0, Ordering::Relaxed);
+    drop(old);
+    let _ = new.send(&commit_request("g", 20), 8, PATIENCE).await;
+    sleep(Duration::from_secs(5)).await;
+    let found = committed(&mut client, "g").await;
+    if found != 20 {
         stage.history.wrong(format_args!("the offset has gone back to {found}"));
     }
 }

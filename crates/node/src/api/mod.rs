@@ -122,8 +122,10 @@ use ottla_schema::fetch_request::FetchRequest;
 use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::wire::{DecodeError, Reader};
 use ottla_schema::{Failing, Message};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Once};
+use std::task::{self, Poll};
 
 /// Which listeners serve an API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -421,9 +423,17 @@ const LARGEST_UNRESERVED: usize = 128 << 20;
 /// Ordinary clients hardly send larger requests, apart from records. Each can occupy a thread for seconds.
 const HUGE_FRAME: usize = 512 << 10;
 
+/// Tells whether a request must not go on, because its client has left.
+pub type IsAbandoned = Box<dyn Fn() -> bool + Send>;
+
 /// Handles one request frame. As in Kafka, an unsupported key or version closes the connection. Only ApiVersions
 /// responds with its supported versions instead.
-pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) -> Outcome {
+pub async fn answer(
+    services: &Arc<Services>,
+    peer: &Arc<Peer>,
+    frame: Bytes,
+    is_abandoned: Option<IsAbandoned>,
+) -> Outcome {
     if frame.len() <= LARGE_FRAME {
         let _memory = if memory::is_needed(&frame) {
             memory::share(peer, &frame).await
@@ -448,10 +458,16 @@ pub async fn answer(services: &Arc<Services>, peer: &Arc<Peer>, frame: Bytes) ->
     } else {
         Lane::LargeRequests
     };
-    let answered = aside(lane, async move {
+    let mut answering = Box::pin(async move {
         let _memory = memory::share(&peer, &frame).await;
         answer_here(&services, &peer, frame).await
     });
+    // Each step may have waited for a thread, while small requests from a new connection of the client have overtaken it.
+    let step = move |task: &mut task::Context<'_>| match &is_abandoned {
+        Some(is_abandoned) if is_abandoned() => Poll::Ready(Outcome::abandoned()),
+        _ => answering.as_mut().poll(task),
+    };
+    let answered = aside(lane, poll_fn(step));
     let closed = || Outcome::Close("the work on a large request broke off".into());
     answered.await.unwrap_or_else(closed)
 }

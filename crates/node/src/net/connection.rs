@@ -17,6 +17,7 @@ use crate::net::{send, unread};
 use crate::services::Services;
 use crate::session::authentication::{Authentication, Heard, Session};
 use crate::session::harm::Harm;
+use crate::session::memory::LARGE_FRAME;
 use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
 use crate::session::request_times::Timing;
@@ -55,7 +56,8 @@ pub struct Limits {
 
 /// An accepted connection, after the TLS handshake if there is one.
 pub struct Connection {
-    pub stream: Stream,
+    /// Shared only to let the threads for large requests see whether the client has left.
+    pub stream: Arc<Stream>,
     pub peer: Arc<Peer>,
     pub services: Arc<Services>,
     pub buffers: Arc<Buffers>,
@@ -211,7 +213,7 @@ impl Connection {
             let Some(frame) = next.map_err(|_| Failure::Idle)?? else {
                 return Ok(None);
             };
-            let dispatch = |frame| api::answer(&self.services, &self.peer, frame);
+            let dispatch = |frame| api::answer(&self.services, &self.peer, frame, None);
             match authentication.hear(frame, dispatch).await {
                 Heard::Answer(parts) => self.send_until(deadline, parts).await?,
                 Heard::Enters(parts, session) => {
@@ -312,7 +314,7 @@ impl Connection {
                     return Ok(());
                 }
             }
-            let answering = self.answer(&peer, frame, harm, &mut unsent, &mut timing);
+            let answering = self.answer(&peer, frame, harm, departure, &mut unsent, &mut timing);
             match self.meanwhile(&mut later, answering).await?? {
                 Outcome::Answer(parts) if later.is_empty() => unsent.add(parts, timing),
                 Outcome::Answer(parts) => later.add_ready(parts, timing),
@@ -448,6 +450,7 @@ impl Connection {
         peer: &Arc<Peer>,
         frame: Bytes,
         harm: Option<Harm>,
+        departure: Departure,
         unsent: &mut Responses,
         timing: &mut Option<Timing>,
     ) -> Result<Outcome, Failure> {
@@ -457,13 +460,15 @@ impl Connection {
         let needs_client = harm == Some(Harm::UsesUpDelivery);
         let ends_unattended = harm == Some(Harm::DeletesRecords) || api::holds_much_memory(&frame);
         let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));
-        let mut handler = pin!(api::answer(&self.services, peer, frame));
+        let may_be_overtaken = harm.is_some() && frame.len() > LARGE_FRAME;
+        let is_abandoned = may_be_overtaken.then(|| self.departure_check(departure, harm));
+        let mut handler = pin!(api::answer(&self.services, peer, frame, is_abandoned));
         let measured = poll_fn(|task| {
             let has_left = leaving
                 .as_mut()
                 .is_some_and(|leaving| leaving.as_mut().poll(task).is_ready());
             if has_left || (needs_client && self.has_client_left()) {
-                return Poll::Ready(Outcome::Close("the client has left while its request waited".into()));
+                return Poll::Ready(Outcome::abandoned());
             }
             let outcome = ready!(Timing::poll(timing, handler.as_mut(), task));
             if let Some(timing) = timing {
@@ -486,6 +491,15 @@ impl Connection {
             }
         }
         answering.await
+    }
+
+    /// Lets another thread repeat `Departure::is_abandoned`. That does not keep the connection open.
+    fn departure_check(&self, departure: Departure, harm: Option<Harm>) -> api::IsAbandoned {
+        let (stream, clock) = (Arc::downgrade(&self.stream), self.services.process.clock.clone());
+        Box::new(move || {
+            let stream = stream.upgrade();
+            stream.is_none_or(|stream| departure.is_abandoned(harm, stream.socket(), &*clock))
+        })
     }
 
     fn has_client_left(&self) -> bool {

@@ -10,6 +10,7 @@ use std::time::Duration;
 const HELD_UP: Duration = Duration::from_secs(1);
 
 /// What a connection knows about the departure of its client.
+#[derive(Clone, Copy)]
 pub struct Departure {
     /// `Clock::suspended_ms` when the client was last known to be there.
     suspended_ms: i64,

@@ -93,7 +93,7 @@ async fn serve_connection(
         services.security.logins.count(&listener.name, Outcome::Successful);
     }
     let connection = Connection {
-        stream,
+        stream: Arc::new(stream),
         peer: Arc::new(peer),
         services,
         buffers,

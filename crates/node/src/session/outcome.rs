@@ -18,6 +18,12 @@ pub enum Outcome {
     Close(String),
 }
 
+impl Outcome {
+    pub fn abandoned() -> Outcome {
+        Outcome::Close("the client has left while its request waited".into())
+    }
+}
+
 /// The part of a Produce request that runs while the connection already handles the next one: it waits for followers
 /// and returns the encoded response.
 pub type Rest = Pin<Box<dyn Future<Output = Vec<Part>> + Send>>;

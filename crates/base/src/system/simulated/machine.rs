@@ -55,13 +55,13 @@ pub fn spawn_blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'stati
 }
 
 async fn slowly<T>(act: impl FnOnce() -> T) -> T {
-    wait_for_disk().await;
+    wait_if_slow().await;
     let result = act();
-    wait_for_disk().await;
+    wait_if_slow().await;
     result
 }
 
-async fn wait_for_disk() {
+async fn wait_if_slow() {
     let longest = own().slowness_ms.load(Ordering::Relaxed);
     if longest > 0 {
         tokio::time::sleep(Duration::from_millis(longest - chance::below(longest / 2 + 1))).await;
@@ -154,7 +154,9 @@ pub fn side_by_side(_threads: usize, act: impl Fn() + Sync) {
     act();
 }
 
+/// On a slow host, the work has to wait for a thread, and small requests overtake it.
 pub async fn aside<T: Send + 'static>(_: Lane, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+    wait_if_slow().await;
     Some(work.await)
 }
 
