@@ -575,6 +575,9 @@ impl Opening<'_> {
         }
         let last = segments.len().saturating_sub(1);
         if self.how.clean {
+            if let Some(shortened) = self.first_shortened_without_sizes(segments)? {
+                return Ok(Some(shortened));
+            }
             let end = self.clean_end(segments)?;
             let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !self.has_grown_to(end));
             if !is_whole {

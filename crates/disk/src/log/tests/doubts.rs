@@ -84,6 +84,16 @@ fn halve(path: &PathBuf) {
 }
 
 #[test]
+fn an_old_copy_of_a_closed_segment_is_noticed_even_if_the_sizes_of_the_clean_shutdown_are_lost() {
+    let stopped = stopped(true, false);
+    let path = &stopped.logs()[1];
+    let bytes = std::fs::read(path).unwrap();
+    let last = batches(&bytes).last().unwrap().size();
+    std::fs::write(path, &bytes[..bytes.len() - last]).unwrap();
+    stopped.follow_a_whole_leader(true, "a closed segment without its last batch");
+}
+
+#[test]
 fn records_that_a_replica_has_lost_are_copied_again_from_the_leader() {
     type Harm = fn(&Stopped);
     let harms: [(&str, Harm); 8] = [
