@@ -582,6 +582,9 @@ impl Leader {
         let has_all = |end| end >= high_watermark && end >= self.epoch_start;
         let follower = self.followers.iter().find(|follower| follower.id == id);
         let joins = follower.is_some_and(|follower| follower.end().is_some_and(has_all) && follower.may_join(active));
+        // The controller refuses an ISR with a fenced broker. Repeated proposals would leave no turn for its removal.
+        let is_fenced = |other: &Follower| self.isr.contains(&other.id) && !active.contains_key(&other.id);
+        let joins = joins && !self.followers.iter().any(is_fenced);
         if joins {
             self.propose(&[&self.isr[..], &[id]].concat());
         }

@@ -103,6 +103,12 @@ fn a_follower_with_all_committed_records_joins_the_isr_and_is_waited_for() {
         "its broker has started again"
     );
     world.active.insert(3, 30);
+    world.active.remove(&2);
+    assert!(
+        !world.leader.expand(3, 100, &world.active),
+        "the ISR has a fenced broker"
+    );
+    world.active.insert(2, 20);
     assert!(world.leader.expand(3, 100, &world.active));
     assert_eq!(world.proposed(), Some(vec![(1, 10), (2, 20), (3, 30)]));
     assert!(!world.leader.expand(3, 100, &world.active), "one change at a time");
