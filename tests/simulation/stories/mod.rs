@@ -6,6 +6,7 @@ mod coordinators;
 mod full_stop;
 mod holes;
 mod idle_disks;
+mod kills;
 mod late_requests;
 mod lost_markers;
 mod moves;
@@ -93,6 +94,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         partitions::ALL,
         holes::ALL,
         idle_disks::ALL,
+        kills::ALL,
         lost_markers::ALL,
         moves::ALL,
         late_requests::ALL,

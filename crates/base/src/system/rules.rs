@@ -29,6 +29,10 @@ pub enum Rule {
     CopyDoubtful,
     /// So does the copy of a move between log dirs if it takes the place of a lost log.
     DoubtOrphans,
+    /// A kill during a compaction that makes a segment larger does not look like a loss.
+    ExpectSmallerExtent,
+    /// Neither does a kill during the creation of a log.
+    RemoveUnfinishedLogs,
     /// A disk that dies while nothing is written to it is noticed, so that its replicas leave the ISR.
     ProbeIdleDisks,
     /// Records that were cut off the end of a log do not return after a power failure.

@@ -25,6 +25,7 @@ use ottla_base::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteG
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{
     ErrorCode, LeaderEpoch, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid,
 };
@@ -409,14 +410,19 @@ impl Log {
         }
     }
 
-    /// Reports the extent that the log will have once only `kept` and the compacted segment are left. The caller holds
-    /// the writer lock.
+    /// Reports the least that the log has, both now and once only `kept` and the compacted segment are left. That one may be
+    /// larger than those that it replaces, because tombstones get a delete horizon. The caller holds the writer lock.
     pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, cleaned: &CleanedSegment) {
         if let Some(own) = &self.extent {
-            let kept = self.extent_of(kept);
+            let (kept, current) = (self.extent_of(kept), self.current_extent());
+            let most = if holds(Rule::ExpectSmallerExtent) {
+                current.bytes
+            } else {
+                u64::MAX
+            };
             own.tell(Extent {
-                bytes: kept.bytes + cleaned.size(),
-                aborted: kept.aborted + cleaned.aborted(),
+                bytes: most.min(kept.bytes + cleaned.size()),
+                aborted: current.aborted.min(kept.aborted + cleaned.aborted()),
                 ..kept
             });
         }
