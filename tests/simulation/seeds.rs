@@ -38,12 +38,15 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: [(&str, &str); 48] = [
+const RULES_OF_STORIES: &[(&str, &str)] = &[
     ("TakeBackInHandover", "election-interrupts-handover"),
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
     ("DropAbandonedRequests", "large-commit-is-overtaken"),
+    ("DropAbandonedRequests", "forwarded-change-outlasts-a-pause"),
+    ("ExpectSmallerExtent", "kill-at-each-change-of-a-log"),
+    ("RemoveUnfinishedLogs", "kill-at-each-change-of-a-log"),
     ("DoubtOrphans", "orphaned-copy-has-a-hole"),
     ("NameEndBehindHole", "hole-reaches-beyond-the-leaders-end"),
     ("FlagHoles", "all-lack-a-compacted-segment"),
@@ -217,7 +220,7 @@ fn break_rules_of_stories() -> usize {
         println!("without {rule}: {not}noticed by story {story}");
         is_unnoticed
     };
-    RULES_OF_STORIES.into_iter().filter(is_unnoticed).count()
+    RULES_OF_STORIES.iter().copied().filter(is_unnoticed).count()
 }
 
 /// Tests the checker itself: with each rule switched off, some seed or story must fail.

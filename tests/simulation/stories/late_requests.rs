@@ -35,6 +35,9 @@ pub const ALL: &[Story] = &[
     story("abandoned-config-change", CLUSTER, |stage| {
         Box::pin(abandoned_config_change(stage))
     }),
+    story("forwarded-change-outlasts-a-pause", CLUSTER, |stage| {
+        Box::pin(forwarded_change_outlasts_a_pause(stage))
+    }),
     story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
     story("large-commit-is-overtaken", ALONE, |stage| {
         Box::pin(large_commit_is_overtaken(stage))
@@ -69,6 +72,23 @@ async fn abandoned_config_change(stage: &Stage) {
     sleep(Duration::from_secs(1)).await;
     net::mend_all();
     sleep(Duration::from_secs(10)).await;
+    stage.judge(partition).await;
+}
+
+/// An administrator gives up a purge while the controller is suspended. If it still ran, it could undo a later change from another connection.
+async fn forwarded_change_outlasts_a_pause(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    stage.let_lead(1).await;
+    set_config_at(Some(3), TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
+    stage.write_sized(partition, 5, NUMBERS.largest, PATIENCE).await;
+    let life = stage.cluster.life(CONTROLLER).expect("a running controller");
+    life.stop();
+    let purge = set_config_at(Some(3), TOPIC, NUMBERS.name, "retention.bytes", "1");
+    let _ = timeout(Duration::from_secs(3), purge).await;
+    sleep(Duration::from_secs(1)).await;
+    life.go_on();
+    sleep(Duration::from_secs(10)).await;
+    stage.let_lead(1).await;
     stage.judge(partition).await;
 }
 

@@ -7,6 +7,7 @@ use ottla_schema::alter_configs_request::AlterConfigsRequest;
 use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::end_txn_request::EndTxnRequest;
+use ottla_schema::envelope_request::EnvelopeRequest;
 use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
 use ottla_schema::produce_request::ProduceRequest;
@@ -37,6 +38,15 @@ impl Harm {
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY if version <= 4 => Some(Harm::HitsNextTransaction),
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesCommit),
             ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(Harm::UsesUpDelivery),
+            // A broker closes its connection to the controller when it gives up a forwarded request.
+            EnvelopeRequest::KEY => Harm::of_change(forwarded_key(frame)?),
+            _ => Harm::of_change(key),
+        }
+    }
+
+    /// For the requests that a controller carries out.
+    fn of_change(key: i16) -> Option<Harm> {
+        match key {
             DeleteTopicsRequest::KEY
             | AlterPartitionReassignmentsRequest::KEY
             | AlterConfigsRequest::KEY
@@ -44,6 +54,16 @@ impl Harm {
             _ => None,
         }
     }
+}
+
+/// The API key of the request in an Envelope.
+fn forwarded_key(frame: &[u8]) -> Option<i16> {
+    // The header has no tagged fields. Then comes the length of the request as a varint, whose last byte has no high bit.
+    let [0, rest @ ..] = after_client_id(frame)? else {
+        return None;
+    };
+    let last = rest.iter().take(5).position(|byte| *byte < 0x80)?;
+    Some(Prefix::read(rest.get(last + 1..)?)?.key)
 }
 
 /// Whether a Produce request is transactional, and of a version in which all transactions of a producer have the same epoch.
