@@ -123,3 +123,20 @@ fn requests_queued_behind_a_produce_leave_memory_for_follower_fetches() {
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     let _: MetadataResponse = client.answer(4, known).unwrap();
 }
+
+#[test]
+fn a_large_idempotent_produce_leaves_memory_for_follower_fetches() {
+    let spec = BatchSpec {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        ..BatchSpec::default()
+    };
+    let large = produce_request(-1, "t", 0, batch("r", 1, 90_000, spec));
+    let largest = (frame(&large, 8, 0).len() - 4).to_string();
+    let most = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
+    let cluster = Cluster::start(&[PATIENT, most].concat());
+    cluster.create_topic("t", &[1, 2]);
+    let answer: ProduceResponse = cluster.client(1).call(8, &large).unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+}

@@ -446,7 +446,11 @@ pub async fn answer(
         // The records are written as they are, so their size does not matter here. Only a request with very many
         // partitions takes long to decode.
         match begin_within(QUICKLY_DECODED, services, peer, frame.clone()) {
-            Ok(answering) => return answering.await,
+            Ok(answering) => {
+                // The frame counts towards `queued.max.request.bytes`, and the fetches of the followers may need that room.
+                drop(frame);
+                return answering.await;
+            }
             Err(Refused::Outcome(outcome)) => return outcome,
             Err(Refused::OverBudget) => {}
         }
