@@ -155,7 +155,8 @@ impl CleanedSegment {
     /// Gives the files their final names. The old segments must have been renamed before.
     pub fn settle(self, pool: &Arc<FilePool>) -> io::Result<Segment> {
         self.rename_all(folder::SWAP, "")?;
-        let segment = Segment::new(&self.folder, self.base_offset, self.size, pool);
+        let mut segment = Segment::new(&self.folder, self.base_offset, self.size, pool);
+        segment.is_successor = true;
         segment.index.file.adopt_count(self.builder.offsets.len());
         segment.time_index.file.adopt_count(self.builder.times.len());
         segment.txn_index.adopt_entries(&self.aborted);

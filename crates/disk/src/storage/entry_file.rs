@@ -41,7 +41,8 @@ const UNKNOWN: u32 = u32::MAX;
 const REPLACED: u32 = u32::MAX - 1;
 
 /// The suffix of a file that was set aside, so that a new one can take its name: 0 for none, 1 for `.deleted`, and a
-/// larger number for `.<number>.deleted`, which is used if an older file is already called `.deleted`.
+/// larger number for `.<number>.deleted`, which is used if an older file may have been called `.deleted`. A slow reader of that
+/// file may open it again after its removal, and must not get another one. So no larger number is used twice.
 #[derive(Debug, Default)]
 pub struct Aside(AtomicU32);
 
@@ -50,10 +51,14 @@ impl Aside {
         named(own, self.0.load(Ordering::Acquire))
     }
 
-    /// Renames the file. Returns its new name, or `None` if there was no file.
-    pub fn set(&self, own: &Path) -> io::Result<Option<PathBuf>> {
-        let is_free = |number: &u32| !named(own.to_path_buf(), *number).exists();
-        let number = (1..).find(is_free).unwrap_or(1);
+    /// Renames the file. Returns its new name, or `None` if there was no file. `is_successor`: it has replaced a file of the same name.
+    pub fn set(&self, own: &Path, is_successor: bool) -> io::Result<Option<PathBuf>> {
+        static NEXT: AtomicU32 = AtomicU32::new(2);
+        let number = if is_successor || named(own.to_path_buf(), 1).exists() {
+            NEXT.fetch_add(1, Ordering::Relaxed).max(2)
+        } else {
+            1
+        };
         let renamed = named(own.to_path_buf(), number);
         let was_there = rename_if_there(own, &renamed)?;
         self.0.store(number, Ordering::Release);
@@ -88,8 +93,8 @@ impl<const N: usize> EntryFile<N> {
     }
 
     /// Renames the file to `.deleted` and returns the new name. Readers can still open it.
-    pub fn set_aside(&self) -> io::Result<Option<PathBuf>> {
-        self.file.while_unopened(|| self.aside.set(&self.path()))
+    pub fn set_aside(&self, is_successor: bool) -> io::Result<Option<PathBuf>> {
+        self.file.while_unopened(|| self.aside.set(&self.path(), is_successor))
     }
 
     /// Size of all entries.

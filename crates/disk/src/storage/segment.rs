@@ -51,6 +51,8 @@ pub struct Segment {
     damage: RwLock<Vec<Damage>>,
     /// Whether the files were renamed to `.deleted`.
     aside: Aside,
+    /// Whether this process has compacted other segments into this one.
+    pub(super) is_successor: bool,
 }
 
 /// State of the segment that only its writer changes.
@@ -131,6 +133,7 @@ impl Segment {
             }),
             damage: RwLock::default(),
             aside: Aside::default(),
+            is_successor: false,
         }
     }
 
@@ -708,11 +711,13 @@ impl Segment {
     /// Renames all files to `.deleted` and returns the new names, so that they can be removed later. Until then readers
     /// can still use them, even if new files take the old names.
     pub fn set_aside(&self) -> io::Result<Vec<PathBuf>> {
-        let log = self.log.while_unopened(|| self.aside.set(&self.log_path()))?;
+        let log = self
+            .log
+            .while_unopened(|| self.aside.set(&self.log_path(), self.is_successor))?;
         let others = [
-            self.index.file.set_aside()?,
-            self.time_index.file.set_aside()?,
-            self.txn_index.file.set_aside()?,
+            self.index.file.set_aside(self.is_successor)?,
+            self.time_index.file.set_aside(self.is_successor)?,
+            self.txn_index.file.set_aside(self.is_successor)?,
         ];
         Ok(log.into_iter().chain(others.into_iter().flatten()).collect())
     }

@@ -822,3 +822,19 @@ fn wrong_offset_deltas_do_not_make_a_round_end_beyond_the_log() {
     world.log.delete_records(19).unwrap();
     assert_eq!(world.roll_and_clean().end, 20);
 }
+
+#[test]
+fn a_slow_reader_of_a_removed_segment_does_not_get_the_file_of_its_successor() {
+    let world = compacted();
+    let overwrite = || {
+        world.put("key", Some("old"));
+        world.put("key", Some("new"));
+        world.roll_and_clean();
+    };
+    let first = world.log.segments()[0].clone();
+    overwrite();
+    world.log.delete_expired_files(i64::MAX).unwrap();
+    overwrite();
+    first.close();
+    assert!(first.file().is_err());
+}
