@@ -27,17 +27,51 @@ use tokio::time::timeout_at;
 /// Offset that stands for the high watermark.
 const ALL: Offset = -1;
 
+/// The indexes of a topic and of its partition in the response.
+type Place = (usize, usize);
+
 pub async fn handle(
     cx: &Context,
     metadata: &Metadata,
     partitions: &Partitions,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    let image = metadata.image();
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
-    let mut response = DeleteRecordsResponse::default();
-    // The partitions whose followers have to be waited for, each with its position in the response.
+    let (mut response, deletions) = check_all(cx, &metadata.image(), partitions, request);
+    // The partitions whose followers have to be waited for, with their new log start offsets.
     let mut deleted = Vec::new();
+    for (place, partition, before) in deletions {
+        match (delete(partition.clone(), before).await, result_at(&mut response, place)) {
+            (Ok(start), _) => deleted.push((place, partition, start)),
+            (Err(error), Some(result)) => result.error_code = error.code(),
+            (Err(_), None) => {}
+        }
+    }
+    let results = || response.topics.iter().flat_map(|topic| &topic.partitions);
+    if results().any(|result| result.error_code == 0) && !keep_log_starts(partitions).await {
+        let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        for result in results.filter(|result| result.error_code == 0) {
+            result.error_code = ErrorCode::KafkaStorageError.code();
+        }
+        return response;
+    }
+    for (place, partition, start) in deleted {
+        if let Some(result) = result_at(&mut response, place) {
+            wait_for_followers(&partition, start, deadline, result).await;
+        }
+    }
+    response
+}
+
+/// Returns a response with the errors so far, and the offset below which each other partition is to be deleted. All high watermarks
+/// are read before the first flush. Otherwise a slow request could delete records that were written after its retry.
+fn check_all(
+    cx: &Context,
+    image: &Image,
+    partitions: &Partitions,
+    request: DeleteRecordsRequest,
+) -> (DeleteRecordsResponse, Vec<(Place, Arc<Partition>, Offset)>) {
+    let (mut response, mut deletions) = (DeleteRecordsResponse::default(), Vec::new());
     // If the request names a partition several times, its last offset counts.
     let mut wanted = HashMap::new();
     for topic in &request.topics {
@@ -52,20 +86,19 @@ pub async fn handle(
                 continue;
             };
             let found = if is_allowed {
-                find(partitions, &image, &topic.name, asked.partition_index)
+                find(partitions, image, &topic.name, asked.partition_index)
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
-            let low_watermark = match found {
-                Ok(partition) => delete(partition.clone(), offset).await.inspect(|start| {
-                    deleted.push(((place, results.len()), partition, *start));
-                }),
-                Err(error) => Err(error),
-            };
+            let checked = found.and_then(|partition| {
+                let before = check(&partition, offset)?;
+                deletions.push(((place, results.len()), partition, before));
+                Ok(())
+            });
             results.push(DeleteRecordsPartitionResult {
                 partition_index: asked.partition_index,
-                low_watermark: low_watermark.unwrap_or(-1),
-                error_code: low_watermark.err().map_or(0, ErrorCode::code),
+                low_watermark: -1,
+                error_code: checked.err().map_or(0, ErrorCode::code),
             });
         }
         response.topics.push(DeleteRecordsTopicResult {
@@ -73,22 +106,11 @@ pub async fn handle(
             partitions: results,
         });
     }
-    let results = || response.topics.iter().flat_map(|topic| &topic.partitions);
-    if results().any(|result| result.error_code == 0) && !keep_log_starts(partitions).await {
-        let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        for result in results.filter(|result| result.error_code == 0) {
-            result.error_code = ErrorCode::KafkaStorageError.code();
-            result.low_watermark = -1;
-        }
-        return response;
-    }
-    for ((topic, index), partition, start) in deleted {
-        let results = response.topics.get_mut(topic);
-        if let Some(result) = results.and_then(|topic| topic.partitions.get_mut(index)) {
-            wait_for_followers(&partition, start, deadline, result).await;
-        }
-    }
-    response
+    (response, deletions)
+}
+
+fn result_at(response: &mut DeleteRecordsResponse, (topic, index): Place) -> Option<&mut DeleteRecordsPartitionResult> {
+    response.topics.get_mut(topic)?.partitions.get_mut(index)
 }
 
 /// Waits until the followers have deleted the records, too. Otherwise the records would be back after a change of the
@@ -129,9 +151,9 @@ fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Resu
     Ok(partition)
 }
 
-/// Moves the log start offset of one partition, and returns the new one. Only committed records can be deleted, and
-/// not if the topic's `cleanup.policy` is only `compact`.
-async fn delete(partition: Arc<Partition>, before: Offset) -> Result<Offset, ErrorCode> {
+/// The offset below which records are to be deleted. Only committed records can be deleted, and not if the topic's
+/// `cleanup.policy` is only `compact`.
+fn check(partition: &Partition, before: Offset) -> Result<Offset, ErrorCode> {
     let high_watermark = partition.log().high_watermark();
     let before = if before == ALL { high_watermark } else { before };
     if before < 0 || before > high_watermark {
@@ -141,6 +163,13 @@ async fn delete(partition: Arc<Partition>, before: Offset) -> Result<Offset, Err
     if settings.batches.compacted && !settings.delete {
         return Err(ErrorCode::PolicyViolation);
     }
+    Ok(before)
+}
+
+/// Moves the log start offset of one partition, and returns the new one.
+async fn delete(partition: Arc<Partition>, before: Offset) -> Result<Offset, ErrorCode> {
+    // The leader may have changed while earlier partitions were flushed.
+    partition.check_leadership(-1)?;
     let deleted = spawn_blocking(move || partition.delete_records(before));
     deleted.await.unwrap_or(Err(ErrorCode::UnknownServerError))
 }
