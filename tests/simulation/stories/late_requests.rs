@@ -16,6 +16,7 @@ use ottla_schema::alter_partition_request::AlterPartitionRequest;
 use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
 use ottla_schema::delete_groups_request::DeleteGroupsRequest;
 use ottla_schema::delete_groups_response::DeleteGroupsResponse;
+use ottla_schema::delete_records_request as purge;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
 use ottla_schema::list_offsets_request::ListOffsetsRequest;
@@ -41,6 +42,9 @@ pub const ALL: &[Story] = &[
     story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
     story("large-commit-is-overtaken", ALONE, |stage| {
         Box::pin(large_commit_is_overtaken(stage))
+    }),
+    story("purge-waits-for-a-disk", ALONE, |stage| {
+        Box::pin(purge_waits_for_a_disk(stage))
     }),
     story("deletion-outlasts-a-pause", CLUSTER, |stage| {
         Box::pin(deletion_outlasts_a_pause(stage))
@@ -131,9 +135,9 @@ async fn large_commit_is_overtaken(stage: &Stage) {
     partitions[0].committed_metadata = Some("m".repeat(4_000).into());
     *partitions = vec![partitions[0].clone(); 20];
     let life = stage.cluster.life(coordinator as u8).expect("a running broker");
-    life.slowness_ms.store(3_000, Ordering::Relaxed);
+    life.slowness_ms.store(800, Ordering::Relaxed);
     let _ = old.send(&large, 8, PATIENCE).await;
-    sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_millis(200)).await;
     life.slowness_ms.store(0, Ordering::Relaxed);
     drop(old);
     let _ = new.send(&commit_request("g", 20), 8, PATIENCE).await;
@@ -142,6 +146,37 @@ async fn large_commit_is_overtaken(stage: &Stage) {
     if found != 20 {
         stage.history.wrong(format_args!("the offset has gone back to {found}"));
     }
+}
+
+/// DeleteRecords names the high watermarks of two partitions. While the first one is flushed, records are written to the second.
+async fn purge_waits_for_a_disk(stage: &Stage) {
+    let (first, second) = (NUMBERS.partition(0), NUMBERS.partition(1));
+    stage.write(first, 1).await;
+    stage.write(second, 1).await;
+    let mut client = Client::new("admin", NUMBERS.name);
+    let broker = client.leader(0).await;
+    let all_of = |partition_index| purge::DeleteRecordsPartition {
+        partition_index,
+        offset: -1,
+    };
+    let request = purge::DeleteRecordsRequest {
+        topics: vec![purge::DeleteRecordsTopic {
+            name: NUMBERS.name.into(),
+            partitions: vec![all_of(0), all_of(1)],
+        }],
+        timeout_ms: 60_000,
+    };
+    let end = end_of(broker as u8, &second.to_string());
+    stage.history.delete_below(second, end.expect("a log"));
+    let life = stage.cluster.life(broker as u8).expect("a running broker");
+    let mut connection = client.connect(broker).await.expect("a connection");
+    life.slowness_ms.store(10_000, Ordering::Relaxed);
+    let _ = connection.send(&request, 2, PATIENCE).await;
+    sleep(Duration::from_millis(200)).await;
+    life.slowness_ms.store(0, Ordering::Relaxed);
+    stage.write(second, 3).await;
+    sleep(Duration::from_secs(15)).await;
+    stage.judge(second).await;
 }
 
 /// A broker that has confirmed a deletion must not accept records for that topic, because they may be meant for its successor.

@@ -493,12 +493,12 @@ impl Connection {
         answering.await
     }
 
-    /// Lets another thread repeat `Departure::is_abandoned`. That does not keep the connection open.
+    /// Lets the threads for large requests check whether the client has left. That does not keep the connection open.
     fn departure_check(&self, departure: Departure, harm: Option<Harm>) -> api::IsAbandoned {
         let (stream, clock) = (Arc::downgrade(&self.stream), self.services.process.clock.clone());
         Box::new(move || {
             let stream = stream.upgrade();
-            stream.is_none_or(|stream| departure.is_abandoned(harm, stream.socket(), &*clock))
+            stream.is_none_or(|stream| departure.is_abandoned_in_queue(harm, stream.socket(), &*clock))
         })
     }
 

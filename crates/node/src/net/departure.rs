@@ -44,14 +44,26 @@ impl Departure {
     pub fn is_abandoned(&self, harm: Option<Harm>, socket: &TcpStream, clock: &dyn Clock) -> bool {
         let may_be_late = match harm {
             Some(Harm::HitsNextTransaction) => true,
-            Some(Harm::UndoesCommit | Harm::DeletesRecords) => self.is_held_up(clock),
+            Some(Harm::UndoesLaterWrite | Harm::DeletesRecords) => self.is_held_up(clock),
             Some(Harm::UsesUpDelivery) | None => false,
         };
-        may_be_late && has_peer_just_closed(socket) && holds(Rule::DropAbandonedRequests)
+        may_be_late && has_left(socket)
+    }
+
+    /// The same for a request that has waited for the threads of large requests. A small commit overtakes it even in a short wait.
+    pub fn is_abandoned_in_queue(&self, harm: Option<Harm>, socket: &TcpStream, clock: &dyn Clock) -> bool {
+        match harm {
+            Some(Harm::UndoesLaterWrite) => has_left(socket),
+            _ => self.is_abandoned(harm, socket, clock),
+        }
     }
 
     /// Whether the next request may have waited behind slow ones, or while this process was suspended.
     fn is_held_up(&self, clock: &dyn Clock) -> bool {
         self.queued_since.elapsed() >= HELD_UP || clock.suspended_ms_now() != self.suspended_ms
     }
+}
+
+fn has_left(socket: &TcpStream) -> bool {
+    has_peer_just_closed(socket) && holds(Rule::DropAbandonedRequests)
 }

@@ -5,11 +5,16 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_schema::Message;
 use ottla_schema::alter_configs_request::AlterConfigsRequest;
 use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+use ottla_schema::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
+use ottla_schema::delete_groups_request::DeleteGroupsRequest;
+use ottla_schema::delete_records_request::DeleteRecordsRequest;
+use ottla_schema::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::envelope_request::EnvelopeRequest;
 use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
+use ottla_schema::offset_delete_request::OffsetDeleteRequest;
 use ottla_schema::produce_request::ProduceRequest;
 use ottla_schema::share_fetch_request::ShareFetchRequest;
 use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
@@ -20,8 +25,8 @@ use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
 pub enum Harm {
     /// It could use up a delivery of the next records. So it ends as soon as its client leaves.
     UsesUpDelivery,
-    /// It could set an offset back. So it does not begin if it was held up.
-    UndoesCommit,
+    /// It could set an offset back, or delete newer offsets or records. So it does not begin if it was held up.
+    UndoesLaterWrite,
     /// It could hit a new topic of the same name, or bring back an old config or assignment. So it also stops waiting for a controller.
     DeletesRecords,
     /// It could join or end the next transaction of the same epoch. Nothing shows whether the network has delayed it, so it never begins.
@@ -36,7 +41,12 @@ impl Harm {
             ProduceRequest::KEY => shares_an_epoch(frame, version).then_some(Harm::HitsNextTransaction),
             WriteTxnMarkersRequest::KEY => Some(Harm::HitsNextTransaction),
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY if version <= 4 => Some(Harm::HitsNextTransaction),
-            TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesCommit),
+            TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesLaterWrite),
+            DeleteRecordsRequest::KEY
+            | DeleteGroupsRequest::KEY
+            | OffsetDeleteRequest::KEY
+            | AlterShareGroupOffsetsRequest::KEY
+            | DeleteShareGroupOffsetsRequest::KEY => Some(Harm::UndoesLaterWrite),
             ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(Harm::UsesUpDelivery),
             // A broker closes its connection to the controller when it gives up a forwarded request.
             EnvelopeRequest::KEY => Harm::of_change(forwarded_key(frame)?),
