@@ -195,17 +195,13 @@ impl Opening<'_> {
         Ok(None)
     }
 
-    /// The same after a clean shutdown whose sizes are unknown: they were lost, or Kafka has run here since. Kafka does not update
-    /// the list of segments, so in a compacted log only gaps above the recovery point count.
+    /// The same after a clean shutdown whose sizes are unknown: they were lost, or Kafka has run here since. Kafka may have compacted
+    /// or copied the log, but leaves the recovery point at its end. So only gaps above that count, as after a restore of old files.
     pub(super) fn first_shortened_without_sizes(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
         if !(self.how.replicated && self.how.is_own && self.how.may_be_from_kafka()) {
             return Ok(None);
         }
-        let from = if self.was_compacted() {
-            segment_of(segments, self.how.recovery_point)
-        } else {
-            0
-        };
+        let from = segment_of(segments, self.how.recovery_point);
         let shortened = self.first_shortened(segments.get(from..).unwrap_or_default())?;
         Ok(shortened.map(|index| from + index))
     }

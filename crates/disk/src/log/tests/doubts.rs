@@ -85,11 +85,15 @@ fn halve(path: &PathBuf) {
 
 #[test]
 fn an_old_copy_of_a_closed_segment_is_noticed_even_if_the_sizes_of_the_clean_shutdown_are_lost() {
-    let stopped = stopped(true, false);
+    let mut stopped = stopped(true, false);
     let path = &stopped.logs()[1];
     let bytes = std::fs::read(path).unwrap();
-    let last = batches(&bytes).last().unwrap().size();
-    std::fs::write(path, &bytes[..bytes.len() - last]).unwrap();
+    let last = batches(&bytes).last().unwrap();
+    std::fs::write(path, &bytes[..bytes.len() - last.size()]).unwrap();
+    // With a current recovery point, this may be a gap that Kafka has copied.
+    stopped.world.reopen(true, stopped.known);
+    assert_eq!(stopped.world.log.doubtful_from(), None);
+    stopped.known.recovery_point = last.header.base_offset;
     stopped.follow_a_whole_leader(true, "a closed segment without its last batch");
 }
 
