@@ -154,14 +154,14 @@ fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Resu
 /// The offset below which records are to be deleted. Only committed records can be deleted, and not if the topic's
 /// `cleanup.policy` is only `compact`.
 fn check(partition: &Partition, before: Offset) -> Result<Offset, ErrorCode> {
+    let settings = partition.log().settings();
+    if settings.batches.compacted && !settings.delete {
+        return Err(ErrorCode::PolicyViolation);
+    }
     let high_watermark = partition.log().high_watermark();
     let before = if before == ALL { high_watermark } else { before };
     if before < 0 || before > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
-    }
-    let settings = partition.log().settings();
-    if settings.batches.compacted && !settings.delete {
-        return Err(ErrorCode::PolicyViolation);
     }
     Ok(before)
 }
