@@ -6,7 +6,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, TcpStream, has_peer_just_closed};
 use std::time::Duration;
 
-/// A client that closes its connection right after a request still expects it to be carried out.
+/// A client that closes its connection right after a small request still expects it to be carried out.
 const HELD_UP: Duration = Duration::from_secs(1);
 
 /// What a connection knows about the departure of its client.

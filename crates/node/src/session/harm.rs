@@ -5,10 +5,8 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_schema::Message;
 use ottla_schema::alter_configs_request::AlterConfigsRequest;
 use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use ottla_schema::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use ottla_schema::delete_groups_request::DeleteGroupsRequest;
 use ottla_schema::delete_records_request::DeleteRecordsRequest;
-use ottla_schema::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
 use ottla_schema::delete_topics_request::DeleteTopicsRequest;
 use ottla_schema::end_txn_request::EndTxnRequest;
 use ottla_schema::envelope_request::EnvelopeRequest;
@@ -27,7 +25,7 @@ pub enum Harm {
     UsesUpDelivery,
     /// It could set an offset back, or delete newer offsets or records. So it does not begin if it was held up.
     UndoesLaterWrite,
-    /// It could hit a new topic of the same name, or bring back an old config or assignment. So it also stops waiting for a controller.
+    /// It could hit a new topic or group of the same name, or bring back an old config or assignment. So it also ends while it waits.
     DeletesRecords,
     /// It could join or end the next transaction of the same epoch. Nothing shows whether the network has delayed it, so it never begins.
     HitsNextTransaction,
@@ -42,11 +40,9 @@ impl Harm {
             WriteTxnMarkersRequest::KEY => Some(Harm::HitsNextTransaction),
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY if version <= 4 => Some(Harm::HitsNextTransaction),
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesLaterWrite),
-            DeleteRecordsRequest::KEY
-            | DeleteGroupsRequest::KEY
-            | OffsetDeleteRequest::KEY
-            | AlterShareGroupOffsetsRequest::KEY
-            | DeleteShareGroupOffsetsRequest::KEY => Some(Harm::UndoesLaterWrite),
+            DeleteRecordsRequest::KEY | OffsetDeleteRequest::KEY => Some(Harm::UndoesLaterWrite),
+            // It deletes one group after the other, and may wait for followers in between.
+            DeleteGroupsRequest::KEY => Some(Harm::DeletesRecords),
             ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(Harm::UsesUpDelivery),
             // A broker closes its connection to the controller when it gives up a forwarded request.
             EnvelopeRequest::KEY => Harm::of_change(forwarded_key(frame)?),
