@@ -288,8 +288,8 @@ impl Connection {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
-            let harm = Harm::of(&frame);
-            if departure.is_abandoned(harm, self.stream.socket(), clock) {
+            departure.harm = Harm::of(&frame);
+            if departure.is_abandoned(self.stream.socket(), clock) {
                 return Ok(self.send(&mut unsent).await?);
             }
             self.place.used();
@@ -314,7 +314,7 @@ impl Connection {
                     return Ok(());
                 }
             }
-            let answering = self.answer(&peer, frame, harm, departure, &mut unsent, &mut timing);
+            let answering = self.answer(&peer, frame, departure, &mut unsent, &mut timing);
             match self.meanwhile(&mut later, answering).await?? {
                 Outcome::Answer(parts) if later.is_empty() => unsent.add(parts, timing),
                 Outcome::Answer(parts) => later.add_ready(parts, timing),
@@ -449,7 +449,6 @@ impl Connection {
         &self,
         peer: &Arc<Peer>,
         frame: Bytes,
-        harm: Option<Harm>,
         departure: Departure,
         unsent: &mut Responses,
         timing: &mut Option<Timing>,
@@ -457,11 +456,12 @@ impl Connection {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
+        let harm = departure.harm;
         let needs_client = harm == Some(Harm::UsesUpDelivery);
         let ends_unattended = harm == Some(Harm::DeletesRecords) || api::holds_much_memory(&frame);
         let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));
         let may_be_overtaken = harm.is_some() && frame.len() > LARGE_FRAME;
-        let is_abandoned = may_be_overtaken.then(|| self.departure_check(departure, harm));
+        let is_abandoned = may_be_overtaken.then(|| self.departure_check(departure));
         let mut handler = pin!(api::answer(&self.services, peer, frame, is_abandoned));
         let measured = poll_fn(|task| {
             let has_left = leaving
@@ -494,11 +494,11 @@ impl Connection {
     }
 
     /// Lets the threads for large requests check whether the client has left. That does not keep the connection open.
-    fn departure_check(&self, departure: Departure, harm: Option<Harm>) -> api::IsAbandoned {
+    fn departure_check(&self, departure: Departure) -> api::IsAbandoned {
         let (stream, clock) = (Arc::downgrade(&self.stream), self.services.process.clock.clone());
         Box::new(move || {
             let stream = stream.upgrade();
-            stream.is_none_or(|stream| departure.is_abandoned_in_queue(harm, stream.socket(), &*clock))
+            stream.is_none_or(|stream| departure.is_abandoned_in_queue(stream.socket(), &*clock))
         })
     }
 

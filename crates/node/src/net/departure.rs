@@ -16,6 +16,8 @@ pub struct Departure {
     suspended_ms: i64,
     /// When the connection last had to wait for a request. Those behind it may have arrived at the same time.
     queued_since: Instant,
+    /// What the current request could do if it is late.
+    pub harm: Option<Harm>,
 }
 
 impl Departure {
@@ -24,6 +26,7 @@ impl Departure {
         Departure {
             suspended_ms: clock.suspended_ms(),
             queued_since: Instant::now(),
+            harm: None,
         }
     }
 
@@ -40,9 +43,9 @@ impl Departure {
         }
     }
 
-    /// Whether a request must be dropped, because its client may have gone on through a new connection.
-    pub fn is_abandoned(&self, harm: Option<Harm>, socket: &TcpStream, clock: &dyn Clock) -> bool {
-        let may_be_late = match harm {
+    /// Whether the current request must be dropped, because its client may have gone on through a new connection.
+    pub fn is_abandoned(&self, socket: &TcpStream, clock: &dyn Clock) -> bool {
+        let may_be_late = match self.harm {
             Some(Harm::HitsNextTransaction) => true,
             Some(Harm::UndoesLaterWrite | Harm::DeletesRecords) => self.is_held_up(clock),
             Some(Harm::UsesUpDelivery) | None => false,
@@ -51,10 +54,10 @@ impl Departure {
     }
 
     /// The same for a request that has waited for the threads of large requests. A small commit overtakes it even in a short wait.
-    pub fn is_abandoned_in_queue(&self, harm: Option<Harm>, socket: &TcpStream, clock: &dyn Clock) -> bool {
-        match harm {
+    pub fn is_abandoned_in_queue(&self, socket: &TcpStream, clock: &dyn Clock) -> bool {
+        match self.harm {
             Some(Harm::UndoesLaterWrite) => has_left(socket),
-            _ => self.is_abandoned(harm, socket, clock),
+            _ => self.is_abandoned(socket, clock),
         }
     }
 
