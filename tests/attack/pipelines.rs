@@ -2,7 +2,8 @@
 
 use crate::support::client::{frame, produce_request};
 use crate::support::cluster::{Cluster, PATIENT, led_by};
-use crate::support::log::{FIRST_TIMESTAMP, batch};
+use crate::support::log::{FIRST_TIMESTAMP, batch, numbered};
+use crate::support::transactional::{Producer, coordinator};
 use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
@@ -138,5 +139,27 @@ fn a_large_idempotent_produce_leaves_memory_for_follower_fetches() {
     let cluster = Cluster::start(&[PATIENT, most].concat());
     cluster.create_topic("t", &[1, 2]);
     let answer: ProduceResponse = cluster.client(1).call(8, &large).unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
+fn a_large_transactional_produce_leaves_memory_for_the_followers_of_its_coordinator() {
+    let large = |identity| {
+        let spec = BatchSpec {
+            transactional: true,
+            ..numbered(identity, 0)
+        };
+        let mut request = produce_request(-1, "t", 0, batch("r", 1, 90_000, spec));
+        request.transactional_id = Some("x".into());
+        request
+    };
+    let largest = (frame(&large((0, 0)), 12, 0).len() - 4).to_string();
+    let most = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
+    let cluster = Cluster::start(&[PATIENT, most].concat());
+    let node = coordinator(&mut cluster.client(1), "x");
+    cluster.create_topic("t", &[node]);
+    let mut client = cluster.client(node);
+    let producer = Producer::begin(&mut client, "x");
+    let answer: ProduceResponse = client.call(12, &large(producer.identity)).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }

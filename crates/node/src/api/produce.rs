@@ -61,7 +61,7 @@ pub async fn handle(
     metadata: &Arc<Metadata>,
     partitions: &Partitions,
     coordinators: &Coordination,
-    request: ProduceRequest,
+    mut request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
     let transactional = match check_whole(cx, &request) {
         Ok(transactional) => transactional,
@@ -70,8 +70,11 @@ pub async fn handle(
     let image = metadata.image();
     let proofs = match transactional {
         Transactional::No | Transactional::Several => Proofs::default(),
-        // Boxed, so that the futures of requests without transactions stay small.
-        Transactional::One(..) => Box::pin(Proofs::collect(cx, partitions, coordinators, &image, &request)).await,
+        Transactional::One(..) => {
+            transactional::release_frame(coordinators, &mut request);
+            // Boxed, so that the futures of requests without transactions stay small.
+            Box::pin(Proofs::collect(cx, partitions, coordinators, &image, &request)).await
+        }
     };
     let mut appender = Appender {
         cx,

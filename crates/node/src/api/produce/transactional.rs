@@ -8,6 +8,7 @@ use crate::handling::enlisting::{Ability, Writer, Written, enlist};
 use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Partitions};
 use crate::session::context::Context;
+use bytes::Bytes;
 use compact_str::format_compact;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
@@ -56,6 +57,23 @@ fn transactional_header(partition: &PartitionProduceData) -> Option<BatchHeader>
         return None;
     };
     BatchHeader::parse(records).filter(|header| header.is_transactional())
+}
+
+/// With `queued.max.request.bytes`, copies the records so that the request's frame no longer counts towards that limit.
+/// The coordinator may wait for requests of other brokers, and these could not be read otherwise.
+pub fn release_frame(coordinators: &Coordination, request: &mut ProduceRequest) {
+    if coordinators.config().queued_max_request_bytes() <= 0 {
+        return;
+    }
+    for partition in request
+        .topic_data
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partition_data)
+    {
+        if let Some(Records::Bytes(records)) = &mut partition.records {
+            *records = Bytes::copy_from_slice(records);
+        }
+    }
 }
 
 /// The proofs of the transactional batches, in the order of the request.
