@@ -10,17 +10,18 @@
 use crate::replication::partition::Partition;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
+use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::system::{Instant, spawn_blocking};
 use ottla_base::topics;
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_base::types::{ErrorCode, Offset, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_schema::delete_records_request::DeleteRecordsRequest;
 use ottla_schema::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout_at;
 
@@ -72,21 +73,12 @@ fn check_all(
     request: DeleteRecordsRequest,
 ) -> (DeleteRecordsResponse, Vec<(Place, Arc<Partition>, Offset)>) {
     let (mut response, mut deletions) = (DeleteRecordsResponse::default(), Vec::new());
-    // If the request names a partition several times, its last offset counts.
-    let mut wanted = HashMap::new();
-    for topic in &request.topics {
-        let offsets = topic.partitions.iter();
-        wanted.extend(offsets.map(|asked| ((topic.name.clone(), asked.partition_index), asked.offset)));
-    }
-    for (place, topic) in request.topics.into_iter().enumerate() {
-        let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&topic.name));
+    for (place, (name, offsets)) in offsets_by_topic(request).into_iter().enumerate() {
+        let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&name));
         let mut results = Vec::new();
-        for asked in topic.partitions {
-            let Some(offset) = wanted.remove(&(topic.name.clone(), asked.partition_index)) else {
-                continue;
-            };
+        for (partition_index, offset) in offsets {
             let found = if is_allowed {
-                find(partitions, image, &topic.name, asked.partition_index)
+                find(partitions, image, &name, partition_index)
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
@@ -96,17 +88,31 @@ fn check_all(
                 Ok(())
             });
             results.push(DeleteRecordsPartitionResult {
-                partition_index: asked.partition_index,
+                partition_index,
                 low_watermark: -1,
                 error_code: checked.err().map_or(0, ErrorCode::code),
             });
         }
         response.topics.push(DeleteRecordsTopicResult {
-            name: topic.name,
+            name,
             partitions: results,
         });
     }
     (response, deletions)
+}
+
+/// As in Kafka, the response names each partition once, and no topic without partitions. If the request names a
+/// partition several times, its last offset counts.
+fn offsets_by_topic(request: DeleteRecordsRequest) -> BTreeMap<CompactString, BTreeMap<PartitionId, Offset>> {
+    let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
+        let offsets = topic
+            .partitions
+            .iter()
+            .map(|asked| (asked.partition_index, asked.offset));
+        topics.entry(topic.name).or_default().extend(offsets);
+    }
+    topics
 }
 
 fn result_at(response: &mut DeleteRecordsResponse, (topic, index): Place) -> Option<&mut DeleteRecordsPartitionResult> {
