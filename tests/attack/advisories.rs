@@ -14,7 +14,7 @@
 //! | 2026-83525 | the first topic of an empty list | here |
 //! | 2026-111073 | compressed client metrics expand to a huge size | here |
 
-use crate::support::client::Client;
+use crate::support::client::{BROKER, Client};
 use crate::support::{Start, TestFolder, roles, users};
 use ottla_base::record::compress::Codec;
 use ottla_schema::fetch_snapshot_request::FetchSnapshotRequest;
@@ -22,7 +22,6 @@ use ottla_schema::fetch_snapshot_response::FetchSnapshotResponse;
 use ottla_schema::push_telemetry_request::PushTelemetryRequest;
 use ottla_schema::push_telemetry_response::PushTelemetryResponse;
 
-const BROKER: i8 = 4;
 const INVALID_REQUEST: i16 = 42;
 
 #[test]

@@ -2,7 +2,7 @@
 //! responses must be limited.
 
 use crate::stranger;
-use crate::support::client::{Client, frame};
+use crate::support::client::{BROKER, Client, frame};
 use crate::support::{Start, TestFolder};
 use compact_str::CompactString;
 use ottla_schema::{
@@ -12,7 +12,6 @@ use ottla_schema::{
 use std::io::Write;
 
 const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 
 /// Number of rows of each kind. Quadratic code would take minutes with them.

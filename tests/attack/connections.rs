@@ -2,7 +2,7 @@
 
 use crate::duration;
 use crate::stranger;
-use crate::support::client::{Client, frame};
+use crate::support::client::{BROKER, Client, frame};
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder, users};
 use ottla_base::record::build::BatchSpec;
@@ -17,8 +17,6 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-
-const BROKER: i8 = 4;
 
 #[test]
 fn a_thousand_clients_that_connect_at_once_are_served_at_once() {

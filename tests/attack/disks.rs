@@ -2,7 +2,7 @@
 
 use crate::faults::Faults;
 use crate::stranger;
-use crate::support::client::Client;
+use crate::support::client::{BROKER, Client};
 use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
@@ -10,9 +10,6 @@ use ottla_base::record::build::BatchSpec;
 use ottla_schema::metadata_response::MetadataResponse;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-
-/// The resource type of broker configs.
-const BROKER: i8 = 4;
 
 #[test]
 fn creating_a_topic_on_a_slow_disk_does_not_delay_other_clients() {

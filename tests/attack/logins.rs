@@ -2,6 +2,7 @@
 
 use crate::duration;
 use crate::support::certificates::{Authority, connect};
+use crate::support::client::BROKER;
 use crate::support::provider::{Key, serve_bytes};
 use crate::support::roles::CLUSTER;
 use crate::support::{Broker, Start, TestFolder, roles, users};
@@ -17,7 +18,6 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-const BROKER: i8 = 4;
 const INVALID_REQUEST: i16 = 42;
 const PATIENCE: Duration = Duration::from_secs(30);
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";

@@ -3,7 +3,7 @@
 use crate::duration;
 use crate::faults::Faults;
 use crate::stranger;
-use crate::support::client::{Client, frame, produce_request};
+use crate::support::client::{BROKER, Client, frame, produce_request};
 use crate::support::log::{batch, numbered, read_all};
 use crate::support::{Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
@@ -289,7 +289,6 @@ fn an_offset_commit_fails_if_it_cannot_be_flushed() {
 
 #[test]
 fn concurrent_log_dir_queries_and_changes_do_not_delay_other_clients() {
-    const BROKER: i8 = 4;
     let folder = TestFolder::make();
     let broker = two_dirs(&folder).1.start();
     let ended = AtomicBool::new(false);

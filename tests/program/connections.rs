@@ -1,7 +1,7 @@
 //! Connection limits: the number and rate of connections for the whole broker, a listener or an address, and which
 //! connection is closed to make room for a broker. Also pipelined requests.
 
-use crate::support::client::{Client, fetch_request, frame, produce_request};
+use crate::support::client::{BROKER, Client, fetch_request, frame, produce_request};
 use crate::support::log::{batch, numbered};
 use crate::support::transactional::Producer;
 use crate::support::{Start, TestFolder, tool};
@@ -15,7 +15,6 @@ use std::io::Write;
 use std::net::{Shutdown, TcpListener};
 use std::time::Duration;
 
-const BROKER: i8 = 4;
 /// How long to wait for a response that should not come.
 const SHORT: Duration = Duration::from_millis(200);
 

@@ -1,6 +1,6 @@
 //! Configuration changes at runtime: listeners and cordoned log dirs.
 
-use crate::support::client::Client;
+use crate::support::client::{BROKER, Client};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
@@ -12,7 +12,6 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const BROKER: i8 = 4;
 /// How long to wait for a move that should not happen.
 const SHORT: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,6 +1,6 @@
 //! Logins, and the limits for clients that have not authenticated yet.
 
-use crate::support::client::Client;
+use crate::support::client::{BROKER, Client};
 use crate::support::{Broker, Start, TestFolder, users};
 use bytes::Bytes;
 use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
@@ -21,8 +21,6 @@ use std::path::Path;
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-
-const BROKER: i8 = 4;
 
 /// A SCRAM credential.
 fn credential(user: &str, iterations: i32) -> ScramCredentialUpsertion {

@@ -1,13 +1,12 @@
 //! Reassigned partitions are copied no faster than the replication throttle allows, without delaying other partitions.
 
-use crate::support::client::Client;
+use crate::support::client::{BROKER, Client};
 use crate::support::cluster::{Cluster, PATIENCE, reassign};
 use crate::support::log::batch;
 use ottla_base::record::build::BatchSpec;
 use ottla_schema::metadata_response::MetadataResponse;
 use std::time::{Duration, Instant};
 
-const BROKER: i8 = 4;
 const RATES: [&str; 2] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",

@@ -2,7 +2,7 @@
 //! certificates change at runtime.
 
 use crate::support::certificates::{Authority, Identity, connect, connect_as, connect_by, connect_in, known};
-use crate::support::client::{Client, frame};
+use crate::support::client::{BROKER, Client, frame};
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder, roles};
 use ottla_base::record::build::BatchSpec;
@@ -24,7 +24,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const CHANGE_CIPHER_SPEC: u8 = 20;
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -458,7 +458,7 @@ impl Connection {
         }
         let harm = departure.harm;
         let needs_client = harm == Some(Harm::UsesUpDelivery);
-        let ends_unattended = harm == Some(Harm::DeletesRecords) || api::holds_much_memory(&frame);
+        let ends_unattended = harm == Some(Harm::UndoesLaterChange) || api::holds_much_memory(&frame);
         let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));
         let may_be_overtaken = harm.is_some() && frame.len() > LARGE_FRAME;
         let is_abandoned = may_be_overtaken.then(|| self.departure_check(departure));

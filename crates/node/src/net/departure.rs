@@ -16,7 +16,7 @@ pub struct Departure {
     suspended_ms: i64,
     /// When the connection last had to wait for a request. Those behind it may have arrived at the same time.
     queued_since: Instant,
-    /// What the current request could do if it is late.
+    /// The harm that the current request can do if it runs late.
     pub harm: Option<Harm>,
 }
 
@@ -47,7 +47,7 @@ impl Departure {
     pub fn is_abandoned(&self, socket: &TcpStream, clock: &dyn Clock) -> bool {
         let may_be_late = match self.harm {
             Some(Harm::HitsNextTransaction) => true,
-            Some(Harm::UndoesLaterWrite | Harm::DeletesRecords) => self.is_held_up(clock),
+            Some(Harm::UndoesLaterWrite | Harm::UndoesLaterChange) => self.is_held_up(clock),
             Some(Harm::UsesUpDelivery) | None => false,
         };
         may_be_late && has_left(socket)

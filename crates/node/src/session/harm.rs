@@ -26,7 +26,7 @@ pub enum Harm {
     /// It could set an offset back, or delete newer offsets or records. So it does not begin if it was held up.
     UndoesLaterWrite,
     /// It could hit a new topic or group of the same name, or bring back an old config or assignment. So it also ends while it waits.
-    DeletesRecords,
+    UndoesLaterChange,
     /// It could join or end the next transaction of the same epoch. Nothing shows whether the network has delayed it, so it never begins.
     HitsNextTransaction,
 }
@@ -42,7 +42,7 @@ impl Harm {
             TxnOffsetCommitRequest::KEY | EndTxnRequest::KEY | OffsetCommitRequest::KEY => Some(Harm::UndoesLaterWrite),
             DeleteRecordsRequest::KEY | OffsetDeleteRequest::KEY => Some(Harm::UndoesLaterWrite),
             // It deletes one group after the other, and may wait for followers in between.
-            DeleteGroupsRequest::KEY => Some(Harm::DeletesRecords),
+            DeleteGroupsRequest::KEY => Some(Harm::UndoesLaterChange),
             ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(Harm::UsesUpDelivery),
             // A broker closes its connection to the controller when it gives up a forwarded request.
             EnvelopeRequest::KEY => Harm::of_change(forwarded_key(frame)?),
@@ -56,7 +56,7 @@ impl Harm {
             DeleteTopicsRequest::KEY
             | AlterPartitionReassignmentsRequest::KEY
             | AlterConfigsRequest::KEY
-            | IncrementalAlterConfigsRequest::KEY => Some(Harm::DeletesRecords),
+            | IncrementalAlterConfigsRequest::KEY => Some(Harm::UndoesLaterChange),
             _ => None,
         }
     }
