@@ -43,6 +43,8 @@ const RULES_OF_STORIES: &[(&str, &str)] = &[
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),
+    ("DropAbandonedRequests", "abandoned-group-deletion"),
+    ("DropAbandonedRequests", "abandoned-offset-deletion"),
     ("DropAbandonedRequests", "large-commit-is-overtaken"),
     ("DropAbandonedRequests", "forwarded-change-outlasts-a-pause"),
     ("ExpectSmallerExtent", "kill-at-each-change-of-a-log"),

@@ -10,7 +10,9 @@ use crate::replicas::end_of;
 use crate::stories::{ALONE, CLUSTER, PATIENCE, SMALL_RESPONSES, Stage, Story, story};
 use crate::topics::{ALL as TOPICS, LONG, NUMBERS, create, deletion};
 use crate::wiretap::{Delay, set_delay};
+use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::system::simulated::net;
+use ottla_remote::peers::connection::Connection;
 use ottla_schema::Message;
 use ottla_schema::alter_partition_request::AlterPartitionRequest;
 use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
@@ -20,6 +22,7 @@ use ottla_schema::delete_records_request as purge;
 use ottla_schema::delete_topics_response::DeleteTopicsResponse;
 use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
 use ottla_schema::list_offsets_request::ListOffsetsRequest;
+use ottla_schema::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
 use ottla_schema::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
 use std::io;
 use std::sync::atomic::Ordering;
@@ -40,6 +43,12 @@ pub const ALL: &[Story] = &[
         Box::pin(forwarded_change_outlasts_a_pause(stage))
     }),
     story("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
+    story("abandoned-group-deletion", ALONE, |stage| {
+        Box::pin(abandoned_group_deletion(stage))
+    }),
+    story("abandoned-offset-deletion", ALONE, |stage| {
+        Box::pin(abandoned_offset_deletion(stage))
+    }),
     story("large-commit-is-overtaken", ALONE, |stage| {
         Box::pin(large_commit_is_overtaken(stage))
     }),
@@ -96,14 +105,26 @@ async fn forwarded_change_outlasts_a_pause(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// Commits queue up in a connection while the coordinator waits for a follower. The consumer closes it, and commits through a new one.
-async fn abandoned_commits(stage: &Stage) {
+/// Opens two connections to the coordinator of group `g`, and returns them with its node id.
+async fn connect_twice() -> (i32, Connection, Connection) {
     let mut client = Client::new("consumer", NUMBERS.name);
     committed(&mut client, "g").await;
     let coordinator = client.coordinator("g", GROUP).await;
-    let (Ok(mut old), Ok(mut new)) = (client.connect(coordinator).await, client.connect(coordinator).await) else {
-        return stage.history.wrong("no connection to the coordinator");
-    };
+    let old = client.connect(coordinator).await.expect("a connection");
+    let new = client.connect(coordinator).await.expect("a connection");
+    (coordinator, old, new)
+}
+
+async fn expect_offset(stage: &Stage, expected: i64) {
+    let found = committed(&mut Client::new("consumer", NUMBERS.name), "g").await;
+    if found != expected {
+        stage.history.wrong(format_args!("the offset has gone back to {found}"));
+    }
+}
+
+/// Commits queue up in a connection while the coordinator waits for a follower. The consumer closes it, and commits through a new one.
+async fn abandoned_commits(stage: &Stage) {
+    let (_, mut old, mut new) = connect_twice().await;
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
         net::cut(from, to);
     }
@@ -116,20 +137,46 @@ async fn abandoned_commits(stage: &Stage) {
     sleep(Duration::from_millis(300)).await;
     net::mend_all();
     sleep(Duration::from_secs(2)).await;
-    let found = committed(&mut client, "g").await;
-    if found != 100 {
-        stage.history.wrong(format_args!("the offset has gone back to {found}"));
-    }
+    expect_offset(stage, 100).await;
+}
+
+/// An administrator gives up a request while the coordinator is suspended. If it still ran, it could delete a later commit.
+async fn abandon(stage: &Stage, request: &dyn AnyRequest, version: i16) {
+    let (coordinator, mut old, mut new) = connect_twice().await;
+    let _ = new.send(&commit_request("g", 100), 8, PATIENCE).await;
+    sleep(Duration::from_secs(1)).await;
+    let life = stage.cluster.life(coordinator as u8).expect("a running broker");
+    life.stop();
+    let _ = old.send(request, version, PATIENCE).await;
+    sleep(Duration::from_secs(3)).await;
+    drop(old);
+    sleep(Duration::from_secs(1)).await;
+    life.go_on();
+    sleep(Duration::from_secs(3)).await;
+    expect_offset(stage, 100).await;
+}
+
+async fn abandoned_group_deletion(stage: &Stage) {
+    let request = DeleteGroupsRequest {
+        groups_names: vec!["g".into()],
+    };
+    abandon(stage, &request, 2).await;
+}
+
+async fn abandoned_offset_deletion(stage: &Stage) {
+    let request = OffsetDeleteRequest {
+        group_id: "g".into(),
+        topics: vec![OffsetDeleteRequestTopic {
+            name: NUMBERS.name.into(),
+            partitions: vec![Default::default()],
+        }],
+    };
+    abandon(stage, &request, 0).await;
 }
 
 /// A large commit waits for a thread. The consumer gives up, and sends a small one through a new connection.
 async fn large_commit_is_overtaken(stage: &Stage) {
-    let mut client = Client::new("consumer", NUMBERS.name);
-    committed(&mut client, "g").await;
-    let coordinator = client.coordinator("g", GROUP).await;
-    let (Ok(mut old), Ok(mut new)) = (client.connect(coordinator).await, client.connect(coordinator).await) else {
-        return stage.history.wrong("no connection to the coordinator");
-    };
+    let (coordinator, mut old, mut new) = connect_twice().await;
     let mut large = commit_request("g", 10);
     let partitions = &mut large.topics[0].partitions;
     partitions[0].committed_metadata = Some("m".repeat(4_000).into());
@@ -142,10 +189,7 @@ async fn large_commit_is_overtaken(stage: &Stage) {
     drop(old);
     let _ = new.send(&commit_request("g", 20), 8, PATIENCE).await;
     sleep(Duration::from_secs(5)).await;
-    let found = committed(&mut client, "g").await;
-    if found != 20 {
-        stage.history.wrong(format_args!("the offset has gone back to {found}"));
-    }
+    expect_offset(stage, 20).await;
 }
 
 /// DeleteRecords names the high watermarks of two partitions. While the first one is flushed, records are written to the second.
