@@ -8,6 +8,11 @@ use std::{fmt, io};
 /// be slow.
 pub trait Source: Send + Sync {
     fn open(self: Arc<Self>) -> io::Result<Arc<File>>;
+
+    /// Whether the file was cut below `end` after its first `cuts` truncations.
+    fn was_cut_below(&self, _end: u64, _cuts: u32) -> bool {
+        false
+    }
 }
 
 impl Source for File {
@@ -22,12 +27,22 @@ pub struct FileRange {
     pub source: Arc<dyn Source>,
     pub position: u64,
     pub length: u32,
+    /// How often the file had been truncated when this range was chosen.
+    pub cuts: u32,
 }
 
 impl FileRange {
-    /// Opens the file. Close it before you wait for a client.
+    /// Opens the file. Close it before you wait for a client. Fails if a truncation has removed these bytes, because
+    /// other records may have taken their place.
     pub fn open(&self) -> io::Result<Arc<File>> {
-        self.source.clone().open()
+        let file = self.source.clone().open()?;
+        if self
+            .source
+            .was_cut_below(self.position + u64::from(self.length), self.cuts)
+        {
+            return Err(io::Error::other("the log was truncated while it was read"));
+        }
+        Ok(file)
     }
 }
 

@@ -7,6 +7,7 @@
 
 pub mod checkpoint;
 pub(crate) mod cleaned;
+pub(crate) mod cuts;
 pub(crate) mod entry_file;
 pub mod epoch_checkpoint;
 pub mod file_pool;

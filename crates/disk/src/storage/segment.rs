@@ -3,6 +3,7 @@
 //! Batches are stored byte for byte as they arrived, so a fetch can send a range of the file with `sendfile`, without
 //! copying. One thread appends. Readers share the file and see only what the log has published.
 
+use crate::storage::cuts::Cuts;
 use crate::storage::entry_file::Aside;
 use crate::storage::file_pool::{FilePool, PooledFile};
 use crate::storage::folder::Folder;
@@ -49,6 +50,7 @@ pub struct Segment {
     size: AtomicU64,
     state: Mutex<WriterState>,
     damage: RwLock<Vec<Damage>>,
+    cuts: Cuts,
     /// Whether the files were renamed to `.deleted`.
     aside: Aside,
     /// Whether this process has compacted other segments into this one.
@@ -106,6 +108,10 @@ impl Source for Segment {
     fn open(self: Arc<Self>) -> io::Result<Arc<File>> {
         self.file()
     }
+
+    fn was_cut_below(&self, end: u64, cuts: u32) -> bool {
+        self.cuts.any_below(end, cuts)
+    }
 }
 
 impl Segment {
@@ -132,6 +138,7 @@ impl Segment {
                 dirty: false,
             }),
             damage: RwLock::default(),
+            cuts: Cuts::default(),
             aside: Aside::default(),
             is_successor: false,
         }
@@ -464,6 +471,7 @@ impl Segment {
             source: self.clone(),
             position: from,
             length: u32::try_from(to.saturating_sub(from)).unwrap_or(u32::MAX),
+            cuts: self.cuts.count(),
         })
     }
 
@@ -681,6 +689,7 @@ impl Segment {
 
     /// Removes all batches from `position` on. The first of them begins at `offset`.
     pub fn truncate(&self, position: u64, offset: Offset) -> io::Result<()> {
+        self.cuts.note(position);
         crash_point::reached();
         self.file()?.set_len(position)?;
         self.size.store(position, Ordering::Release);
@@ -731,6 +740,8 @@ impl Segment {
 
     /// Removes all files immediately.
     pub fn remove(&self) -> io::Result<()> {
+        // A new segment may take the same name.
+        self.cuts.note(0);
         self.close();
         self.index.file.remove()?;
         self.time_index.file.remove()?;

@@ -196,9 +196,9 @@ async fn send_read(client: &Client<'_>, range: FileRange) -> io::Result<()> {
     while sent < range.length {
         let length = (range.length - sent).min(PIECE);
         let piece = FileRange {
-            source: range.source.clone(),
             position: range.position + u64::from(sent),
             length,
+            ..range.clone()
         };
         copy_range(&mut staged, piece).await?;
         // After this the buffer is empty, and the next piece uses it again.

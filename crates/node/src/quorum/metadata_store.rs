@@ -347,6 +347,7 @@ impl MetadataStore {
                     source: Arc::new(file),
                     position: position.unsigned_abs(),
                     length,
+                    cuts: 0,
                 };
                 Ok(self
                     .files

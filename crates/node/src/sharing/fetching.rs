@@ -273,9 +273,9 @@ fn covering(range: &FileRange, headers: &[(u64, BatchHeader)], offsets: Range<Of
         .skip(first)
         .filter_map(|(_, header)| header.size());
     FileRange {
-        source: range.source.clone(),
         position: headers.get(first).map_or(range.position, |(position, _)| *position),
         length: sizes.sum::<usize>() as u32,
+        ..range.clone()
     }
 }
 

@@ -297,3 +297,21 @@ fn a_duplicate_batch_triggers_a_flush_if_the_original_is_not_flushed_yet() {
         "it is on the disk"
     );
 }
+
+#[test]
+fn a_slow_reader_does_not_get_the_records_that_have_replaced_its_own() {
+    for removes_file in [false, true] {
+        let world = World::new();
+        world.fill(2);
+        let [first, second] = [0, 1].map(|offset| world.log.read(offset, 1, true, 2).unwrap());
+        if removes_file {
+            world.log.truncate_fully_and_start_at(0, world.now).unwrap();
+        } else {
+            world.log.truncate_to(1, world.now).unwrap();
+        }
+        world.fill(2);
+        assert_eq!(first.bytes().is_err(), removes_file);
+        assert!(second.bytes().is_err());
+        assert!(world.log.read(1, 1, true, 2).unwrap().bytes().is_ok());
+    }
+}
