@@ -91,7 +91,10 @@ impl Load<'_> {
     /// The producer state, and the offset of the snapshot that was used.
     pub fn producers(&mut self, snapshots: &BTreeMap<Offset, PathBuf>) -> io::Result<(Producers, Offset)> {
         let begins = self.segments.first().map_or(0, |first| first.base_offset);
-        let (mut producers, snapshot) = self.latest(snapshots)?.unwrap_or((Producers::default(), begins));
+        let (mut producers, snapshot) = match self.latest(snapshots)? {
+            Some(latest) => latest,
+            None => (self.before_first_segment(snapshots.get(&begins))?, begins),
+        };
         self.date_appends(&mut producers);
         self.remember_older(&mut producers, snapshot)?;
         let mut replay = Replay::new(producers, Epochs::default(), self.now);
@@ -186,6 +189,20 @@ impl Load<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// The producers whose batches may all have been deleted, from the snapshot of the first segment. That is too old to be
+    /// trusted about open transactions (see `oldest_snapshot`), so the replay has to find these again.
+    fn before_first_segment(&self, snapshot: Option<&PathBuf>) -> io::Result<Producers> {
+        let Some(path) = snapshot else {
+            return Ok(Producers::default());
+        };
+        let bytes = read_if_small(path, producer_snapshot::MAX_BYTES)?;
+        let mut entries = bytes
+            .and_then(|bytes| producer_snapshot::decode(&bytes))
+            .unwrap_or_default();
+        entries.iter_mut().for_each(|entry| entry.txn_first_offset = -1);
+        Ok(Producers::from_snapshot(&entries, self.now))
     }
 
     /// A snapshot holds only the last batch of each producer. Up to four earlier ones are read from the log.

@@ -1,7 +1,7 @@
 //! Compaction of real files: which records are kept, and what must not be disturbed by it.
 
 use crate::log::cleaner::Dirt;
-use crate::log::tests::world::{Known, NOW, World, marker};
+use crate::log::tests::world::{Known, NOW, World, marker, produced};
 use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How, LogSettings, Missed};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
@@ -837,4 +837,19 @@ fn a_slow_reader_of_a_removed_segment_does_not_get_the_file_of_its_successor() {
     overwrite();
     first.close();
     assert!(first.file().is_err());
+}
+
+#[test]
+fn a_kill_after_a_roll_keeps_the_producers_whose_batches_were_deleted() {
+    let mut world = compacted();
+    world.set(|settings| settings.delete = true);
+    world.append(&produced(5, 0, 0)).unwrap();
+    world.roll_and_clean();
+    world.put("key", Some("value"));
+    world.log.delete_records(1).unwrap();
+    world.log.apply_retention(world.now).unwrap();
+    assert_eq!(world.log.segments()[0].base_offset, 1);
+    world.log.roll(world.now).unwrap();
+    world.reopen(false, Known::flushed_to(1, 2));
+    assert!(world.append(&produced(5, 0, 0)).unwrap().duplicate);
 }
