@@ -21,6 +21,8 @@ use std::ops::Bound;
 const BATCH_BYTES: usize = 20;
 /// Upper limit for the size of a record without its group id and its state batches, including the header of its batch.
 const RECORD_BYTES: usize = 200;
+/// The lowest value of `segment.bytes` that Kafka accepts.
+const SMALLEST_SEGMENT: usize = 1 << 20;
 
 /// A request to the share coordinator.
 pub enum Command {
@@ -233,9 +235,10 @@ fn update(
     change.batches = merge(&change.batches, change.start_offset);
     let mut changed = stored.clone();
     changed.change(&change);
-    // The state must always fit into a snapshot.
-    if record_size(key, changed.state.batches.len().max(change.batches.len())) > world.largest_batch(SHARE_GROUP_STATE)
-    {
+    // The state must always fit into a snapshot. A low `max.message.bytes` does not count, because the state may have
+    // grown before it was lowered, and could then never shrink.
+    let largest = world.largest_batch(SHARE_GROUP_STATE).max(SMALLEST_SEGMENT);
+    if record_size(key, changed.state.batches.len().max(change.batches.len())) > largest {
         return Err(ErrorCode::UnknownServerError.into());
     }
     if stored.updates

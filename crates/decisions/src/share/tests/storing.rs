@@ -1,11 +1,14 @@
 //! Share partitions together with their coordinator, while both lose their memory.
 
 use super::*;
+use crate::metadata::ResourceKind;
 use crate::metadata::driver::Driver;
 use crate::metadata::testing::Cluster;
 use crate::share::AcknowledgeType::{Accept, Release};
-use crate::share::{Command, Reply, ShareKey, ShareState, ShareStates, StateOperation};
+use crate::share::{AVAILABLE, Command, Reply, ShareKey, ShareState, ShareStates, StateBatch, StateOperation};
 use ottla_base::system::seeded::Chance;
+use ottla_base::topics::SHARE_GROUP_STATE;
+use ottla_schema::config_record::ConfigRecord;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,6 +26,14 @@ impl Store {
             topic_id: cluster.topic("t", 1),
             partition: 0,
         };
+        cluster.topic(SHARE_GROUP_STATE, 1);
+        // A low limit must not stop the coordinator.
+        cluster.write(ConfigRecord {
+            resource_type: ResourceKind::Topic.code(),
+            resource_name: SHARE_GROUP_STATE.into(),
+            name: "max.message.bytes".into(),
+            value: Some("1000".into()),
+        });
         let mut driver = Driver::with(&[("share.coordinator.snapshot.update.records.per.snapshot", "7")]);
         driver.world.image = Arc::new(cluster.image());
         let mut store = Store { driver, key };
@@ -95,6 +106,27 @@ fn a_reset_that_arrives_after_its_repetition_changes_nothing() {
     }
     store.initialize(3, 5).unwrap();
     assert_eq!(store.start_offset(), 5, "a new reset has a new epoch");
+}
+
+#[test]
+fn a_state_may_be_larger_than_a_low_max_message_bytes_but_not_than_a_segment() {
+    let released = |offset: Offset| StateBatch {
+        first_offset: 2 * offset,
+        last_offset: 2 * offset,
+        delivery_state: AVAILABLE,
+        delivery_count: 1,
+    };
+    let write = |count| {
+        StateOperation::Write(ShareState {
+            state_epoch: 1,
+            batches: (0..count).map(released).collect(),
+            ..ShareState::ZERO
+        })
+    };
+    let mut store = Store::new();
+    assert!(store.ask(write(2_000)).is_ok());
+    assert_eq!(store.ask(write(60_000)).err(), Some(ErrorCode::UnknownServerError));
+    assert_eq!(store.ask(StateOperation::Read(1)).unwrap().batches.len(), 2_000);
 }
 
 #[test]
