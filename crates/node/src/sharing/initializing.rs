@@ -8,7 +8,7 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::group::{Command, PartitionSet, PartitionsChange, Reply, SharePartitions};
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
 use std::sync::Arc;
-use tracing::info;
+use tracing::{info, warn};
 
 /// The right to create, reset or delete the states of a group. Two tasks that did so at once could undo each other's work.
 pub struct Reservation<'a> {
@@ -76,10 +76,8 @@ impl Sharing {
             for partition in partitions {
                 let key = ShareKey::new(group, *topic_id, *partition);
                 let is_known = known.get(topic_id).is_some_and(|known| known.contains(partition));
-                // A state that the group knows may be in use, so it is created only if it is missing.
-                let newest_replaced = if is_known { 0 } else { wanted.epoch };
                 match self
-                    .initialize_one(&key, wanted.epoch, newest_replaced, failure.is_none())
+                    .initialize_one(&key, wanted.epoch, is_known, failure.is_none())
                     .await
                 {
                     Ok(()) => drop(done.entry(*topic_id).or_default().insert(*partition)),
@@ -90,14 +88,15 @@ impl Sharing {
         (done, failure)
     }
 
-    /// Keeps a stored state that has a start offset, or a later epoch than `newest_replaced`.
+    /// Keeps a stored state that has a start offset or a later epoch. A state that the group knows may be in use, so it is
+    /// created only if it is missing.
     ///
     /// Without `may_wait`, a coordinator that is not available is not asked again, so that it does not hold up the others.
     async fn initialize_one(
         &self,
         key: &ShareKey,
         state_epoch: i32,
-        newest_replaced: i32,
+        is_known: bool,
         may_wait: bool,
     ) -> Result<(), ShareError> {
         let ask = async |operation| {
@@ -109,8 +108,16 @@ impl Sharing {
         };
         // The group may have lost the record that names this state. A new state would skip or repeat records.
         let stored = ask(StateOperation::ReadSummary).await?;
+        let newest_replaced = if is_known { 0 } else { state_epoch };
         if stored.start_offset >= 0 || stored.state_epoch > newest_replaced {
             return Ok(());
+        }
+        if is_known {
+            warn!(
+                "share group {} has lost its state for partition {} of the topic with id {}. It begins again at \
+                 share.auto.offset.reset, and may skip or repeat records.",
+                key.group, key.partition, key.topic_id
+            );
         }
         let start_offset = -1;
         ask(StateOperation::Initialize {
