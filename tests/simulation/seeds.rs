@@ -40,6 +40,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
 const RULES_OF_STORIES: &[(&str, &str)] = &[
     ("TakeBackInHandover", "election-interrupts-handover"),
+    ("RefuseCutRanges", "log-is-copied-under-a-response"),
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),

@@ -14,6 +14,7 @@ mod only_replicas;
 mod outage;
 mod outdated_configs;
 mod partitions;
+mod slow_readers;
 mod tools;
 
 pub use full_stop::{BUSY_FULL_STOP, FULL_STOP};
@@ -101,6 +102,7 @@ pub fn all() -> impl Iterator<Item = &'static Story> {
         outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,
+        slow_readers::ALL,
         tools::ALL,
         &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING],
     ]

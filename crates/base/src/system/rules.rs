@@ -33,6 +33,8 @@ pub enum Rule {
     ExpectSmallerExtent,
     /// Neither does a kill during the creation of a log.
     RemoveUnfinishedLogs,
+    /// A response that waits for a slow client is not sent from a part of a file that was cut and written again.
+    RefuseCutRanges,
     /// A disk that dies while nothing is written to it is noticed, so that its replicas leave the ISR.
     ProbeIdleDisks,
     /// Records that were cut off the end of a log do not return after a power failure.

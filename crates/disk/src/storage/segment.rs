@@ -21,6 +21,7 @@ use ottla_base::locks::{Mutex, MutexGuard, RwLock};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::system;
 use ottla_base::system::crash_point;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
 use ottla_schema::file_range::{FileRange, Source};
 use std::fs::File;
@@ -110,7 +111,7 @@ impl Source for Segment {
     }
 
     fn was_cut_below(&self, end: u64, cuts: u32) -> bool {
-        self.cuts.any_below(end, cuts)
+        self.cuts.any_below(end, cuts) && holds(Rule::RefuseCutRanges)
     }
 }
 
