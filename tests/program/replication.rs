@@ -1,5 +1,6 @@
 //! Replication between several brokers: followers must have what the leader has.
 
+use crate::monitoring::free_port;
 use crate::support::client::{Client, fetch_request, produce_request};
 use crate::support::cluster::{Cluster, PATIENCE, PATIENT, led_by, reassign};
 use crate::support::log::{batch, read_all};
@@ -292,6 +293,33 @@ fn a_corrupt_partition_does_not_delay_replication_of_others() {
     let why = "spoilt-0 does not follow broker 1: Record is corrupt";
     assert!(complaints.next().is_none_or(|line| line.contains(why)), "{said}");
     assert_eq!(complaints.next(), None, "once for all tries");
+}
+
+#[test]
+fn a_consumer_is_not_sent_to_a_replica_that_lacks_its_listener() {
+    let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+    let (mut cluster, port) = (Cluster::start(&[("replica.selector.class", selector)]), free_port());
+    cluster.take(1).stop();
+    cluster.start_broker_with(1, |start| {
+        let protocols = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT";
+        start
+            .set(
+                "listeners",
+                &format!("PLAINTEXT://127.0.0.1:0,OUTSIDE://127.0.0.1:{port}"),
+            )
+            .set("listener.security.protocol.map", protocols)
+    });
+    cluster.create_topic("t", &[1, 2]);
+    let (mut inside, until) = (cluster.client(1), Instant::now() + PATIENCE);
+    produce(&mut inside, "t", "all", 10);
+    while inside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica != 2 {
+        assert!(Instant::now() < until, "the follower is never preferred");
+    }
+    let mut outside = Client::connect(("127.0.0.1", port)).unwrap();
+    assert_eq!(
+        outside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica,
+        -1
+    );
 }
 
 #[test]

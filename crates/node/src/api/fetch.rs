@@ -333,12 +333,18 @@ fn refused(cx: &Context, metadata: &Metadata, partitions: &[(Key, FetchPartition
 }
 
 /// If the consumer should read from a closer replica, returns the response that names this replica and has no records
-/// (KIP-392).
-fn closer(image: &Image, partition: &Partition, wanted: &FetchPartition, rack: &str) -> Option<PartitionData> {
+/// (KIP-392). The consumer can reach only brokers that have its listener.
+fn closer(
+    cx: &Context,
+    image: &Image,
+    partition: &Partition,
+    wanted: &FetchPartition,
+    rack: &str,
+) -> Option<PartitionData> {
     let is_there = |id: NodeId| {
         image
-            .broker(id)
-            .is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+            .reachable(id, &cx.peer.listener)
+            .is_some_and(|(broker, _)| broker.rack.as_deref() == Some(rack))
     };
     let preferred = partition.preferred_replica(wanted.offset, is_there)?;
     Some(PartitionData {
@@ -463,7 +469,7 @@ fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limi
         let answer = found.and_then(|partition| {
             is_backlog = limits.min_bytes > 1 && partition.is_in_older_segment(wanted.offset, limits.upto);
             let rack = limits.rack.as_ref();
-            match rack.and_then(|rack| closer(&image, &partition, wanted, rack)) {
+            match rack.and_then(|rack| closer(source.cx, &image, &partition, wanted, rack)) {
                 Some(elsewhere) => Ok(elsewhere),
                 None => partition.read(&reading),
             }
