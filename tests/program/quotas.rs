@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
-use ottla_schema::fetch_request::FetchRequest;
+use ottla_schema::fetch_request::{FetchPartition, FetchRequest};
 use ottla_schema::fetch_response::FetchResponse;
 use ottla_schema::produce_response::ProduceResponse;
 use std::io::Write;
@@ -104,6 +104,33 @@ fn a_consumer_over_its_quota_gets_no_records_until_the_throttle_time_is_over() {
     let answers = std::iter::repeat_with(fetch);
     let mut answers = answers.skip_while(|answer| answer.throttle_time_ms > 0);
     assert_eq!(answers.next().unwrap().responses.len(), 1);
+}
+
+#[test]
+fn a_consumer_with_many_partitions_is_charged_only_for_those_in_its_responses() {
+    let folder = TestFolder::make();
+    let broker = start(&folder);
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("wide", 100, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let mut request = fetch_request("wide", 0, 0);
+    let first = request.topics[0].partitions[0].clone();
+    let wanted = |partition| FetchPartition {
+        partition,
+        ..first.clone()
+    };
+    request.topics[0].partitions = (0..100).map(wanted).collect();
+    (request.max_wait_ms, request.session_epoch) = (0, 0);
+    // The entries of all partitions exceed what this quota allows at once. The first response must be sent nevertheless.
+    limit(&broker, "consumer_byte_rate", 1_000.0);
+    let full: FetchResponse = client.call(11, &request).unwrap();
+    assert_eq!((full.throttle_time_ms, full.responses.len()), (0, 1));
+    (request.session_id, request.topics) = (full.session_id, Vec::new());
+    for epoch in 1..=20 {
+        request.session_epoch = epoch;
+        let idle: FetchResponse = client.call(11, &request).unwrap();
+        assert_eq!((idle.error_code, idle.throttle_time_ms), (0, 0));
+    }
 }
 
 #[test]

@@ -41,9 +41,6 @@ use tokio::time::{sleep_until, timeout_at};
 const QUICK_READ: Duration = Duration::from_millis(1);
 const PAUSE_PER_READ: u32 = 4;
 
-/// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
-pub(super) const WITHOUT_RECORDS: usize = 64;
-
 /// First version that uses topic ids instead of names (KIP-516).
 const FIRST_WITH_IDS: i16 = 13;
 
@@ -142,7 +139,11 @@ async fn read_within_quotas(source: &Source<'_>, fetch: &Fetch, limits: &mut Lim
         throttle.copied(read.throttled as u64, partitions.clock.uptime());
     }
     let quota = limits.quota.as_ref();
-    let for_bytes_ms = quota.map_or(0, |quota| cx.fetched(quota, size(&read.answers), for_time_ms));
+    let for_bytes_ms = quota.map_or(0, |quota| {
+        let records = read.answers.iter().filter_map(|(_, answer)| answer.records.as_ref());
+        let entries = read.answers.iter().filter(|(key, answer)| fetch.includes(key, answer));
+        cx.fetched(quota, records.map(Records::len).sum(), entries.count(), for_time_ms)
+    });
     match for_bytes_ms.max(for_time_ms) {
         0 => Ok(read.answers),
         pause_ms => Err(pause_ms),
@@ -161,12 +162,6 @@ fn throttled_answer(partitions: &Partitions, fetch: Fetch, throttle_time_ms: i32
         session_id,
         ..FetchResponse::default()
     }
-}
-
-/// Approximate size of the response in bytes.
-fn size(answers: &Answers) -> usize {
-    let records = answers.iter().filter_map(|(_, answer)| answer.records.as_ref());
-    records.map(Records::len).sum::<usize>() + WITHOUT_RECORDS * answers.len()
 }
 
 /// Updates the metrics for the records that are sent. A waiting request may read several times, but only the last

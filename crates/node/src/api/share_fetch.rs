@@ -3,7 +3,6 @@
 //! The acknowledgements are applied first, which makes room for new records. They are stored while the fetch goes on, and
 //! the response waits for both.
 
-use crate::api::fetch::WITHOUT_RECORDS;
 use crate::handling::leaders::Leaders;
 use crate::handling::share_consumers::{
     MOST_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, leader_hint,
@@ -143,9 +142,9 @@ async fn fetch(
     };
     sharing::fetch(&coordinators.sharing, sources, limits).await;
     let deliveries = sources.iter().filter_map(|source| source.delivery.as_ref());
-    let records: usize = deliveries.map(|delivery| delivery.batches.length as usize).sum();
-    let bytes = records + WITHOUT_RECORDS * sources.len().max(1);
-    let pause_ms = quota.map_or(0, |quota| cx.fetched(&quota, bytes, 0));
+    let partitions = deliveries.clone().count().max(1);
+    let records = deliveries.map(|delivery| delivery.batches.length as usize).sum();
+    let pause_ms = quota.map_or(0, |quota| cx.fetched(&quota, records, partitions, 0));
     if pause_ms > 0 {
         sources
             .iter_mut()

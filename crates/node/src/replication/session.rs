@@ -97,6 +97,10 @@ impl Partitions {
         self.next += 1;
     }
 
+    fn get(&self, key: &Key) -> Option<Cached> {
+        self.order.get(self.places.get(key)?).map(|(_, cached)| *cached)
+    }
+
     fn get_mut(&mut self, key: &Key) -> Option<&mut Cached> {
         let place = self.places.get(key)?;
         self.order.get_mut(place).map(|(_, cached)| cached)
@@ -186,6 +190,14 @@ impl Fetch {
             Fetch::Full(partitions) | Fetch::Sessionless(partitions) => partitions,
             Fetch::Incremental { partitions, .. } => partitions,
         }
+    }
+
+    /// Whether the response would have an entry for this result.
+    pub fn includes(&self, key: &Key, answer: &PartitionData) -> bool {
+        let Fetch::Incremental { session, .. } = self else {
+            return true;
+        };
+        session.get(key).is_some_and(|mut cached| cached.update(answer))
     }
 }
 

@@ -167,9 +167,15 @@ impl Context {
         self.quota(Use::Fetch)
     }
 
-    /// Counts bytes for a consumer, and returns its throttle time in milliseconds. `for_time_ms` is its throttle time
-    /// for the request quota. If either is above zero, the consumer gets no records now, so the bytes are not counted.
-    pub fn fetched(&self, quota: &Quota, bytes: usize, for_time_ms: i32) -> i32 {
+    /// Counts a response with this many bytes of records and this many partitions, and returns the consumer's throttle time in
+    /// milliseconds. `for_time_ms` is its throttle time for the request quota. If either is above zero, the consumer gets no
+    /// records now, so the bytes are not counted.
+    pub fn fetched(&self, quota: &Quota, records: usize, partitions: usize, for_time_ms: i32) -> i32 {
+        /// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
+        const WITHOUT_RECORDS: usize = 64;
+        // The entries must not make a response so large that it is throttled forever.
+        let room = (self.most_fetched(quota) as usize).saturating_sub(records);
+        let bytes = records + room.min(WITHOUT_RECORDS * partitions);
         let (usage, now) = (&self.usage.fetched, self.usage.clock.uptime());
         let pause = usage.note(quota, bytes as f64, now);
         if pause > 0 || for_time_ms > 0 {
