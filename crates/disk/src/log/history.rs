@@ -198,11 +198,12 @@ impl Load<'_> {
             return Ok(Producers::default());
         };
         let bytes = read_if_small(path, producer_snapshot::MAX_BYTES)?;
-        let mut entries = bytes
+        let entries = bytes
             .and_then(|bytes| producer_snapshot::decode(&bytes))
             .unwrap_or_default();
-        entries.iter_mut().for_each(|entry| entry.txn_first_offset = -1);
-        Ok(Producers::from_snapshot(&entries, self.now))
+        let mut producers = Producers::from_snapshot(&entries, self.now);
+        producers.forget_open_transactions();
+        Ok(producers)
     }
 
     /// A snapshot holds only the last batch of each producer. Up to four earlier ones are read from the log.

@@ -328,6 +328,14 @@ impl Producers {
         producers
     }
 
+    /// Keeps the epochs and sequence numbers. The time of such a producer's last marker stays unknown.
+    pub fn forget_open_transactions(&mut self) {
+        self.ongoing.clear();
+        for producer in self.known.values_mut() {
+            producer.txn_first_offset = None;
+        }
+    }
+
     /// Estimates when each producer of a snapshot has last written, which the snapshot does not tell. Otherwise a
     /// broker that restarts more often than `producer.id.expiration.ms` would never forget a producer. `written_by`
     /// returns a time by which the record at an offset was in the log.
