@@ -1,18 +1,27 @@
-//! Stories about consumers that read their responses late. Those of random seeds are so small that they never wait.
+//! Stories about reads that take so long that the log changes meanwhile. In random seeds, responses are too small to wait for their consumer.
 
 use crate::client::Client;
 use crate::damage::{FIRST_SEGMENT, flip_bits_at};
 use crate::readers::{read_past_damage, values};
 use crate::stories::{CLUSTER, PATIENCE, Stage, Story, story};
-use crate::topics::{LATEST, LONG, Partition};
+use crate::topics::{LATEST, LONG, NUMBERS, Partition};
+use ottla_base::types::ErrorCode;
 use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_schema::fetch_response::FetchResponse;
+use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_schema::list_offsets_response::ListOffsetsResponse;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub const ALL: &[Story] = &[story("log-is-copied-under-a-response", CLUSTER, |stage| {
-    Box::pin(log_is_copied_under_a_response(stage))
-})];
+pub const ALL: &[Story] = &[
+    story("log-is-copied-under-a-response", CLUSTER, |stage| {
+        Box::pin(log_is_copied_under_a_response(stage))
+    }),
+    story("search-outlasts-its-leader", CLUSTER, |stage| {
+        Box::pin(search_outlasts_its_leader(stage))
+    }),
+];
 
 const BATCH_BYTES: usize = 300;
 
@@ -48,6 +57,36 @@ async fn log_is_copied_under_a_response(stage: &Stage) {
     // If the connection is closed, the consumer fetches again.
     if offsets.is_ok_and(|offsets| offsets != [1, 2]) {
         stage.history.wrong("the consumer has skipped records");
+    }
+}
+
+/// A search by time waits for a slow disk until its broker is a follower, which may have cut its log.
+async fn search_outlasts_its_leader(stage: &Stage) {
+    stage.let_lead(1).await;
+    stage.write(NUMBERS.partition(0), 3).await;
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![ListOffsetsTopic {
+            name: NUMBERS.name.into(),
+            partitions: vec![ListOffsetsPartition::default()],
+        }],
+        ..Default::default()
+    };
+    let mut connection = Client::new("reader", NUMBERS.name)
+        .connect(1)
+        .await
+        .expect("a connection");
+    let life = stage.cluster.life(1).expect("a running broker");
+    life.slowness_ms.store(50_000, Ordering::Relaxed);
+    let sent = connection.send(&request, 5, PATIENCE).await.expect("a running broker");
+    sleep(Duration::from_millis(100)).await;
+    life.slowness_ms.store(0, Ordering::Relaxed);
+    stage.let_lead(2).await;
+    let response: ListOffsetsResponse = connection.receive(sent, PATIENCE).await.expect("a response");
+    if response.topics[0].partitions[0].error_code != ErrorCode::NotLeaderOrFollower.code() {
+        stage
+            .history
+            .wrong(format_args!("a former leader has answered: {response:?}"));
     }
 }
 

@@ -154,12 +154,19 @@ impl Asker {
             // There is no such offset without tiered storage.
             special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD => Ok(None),
             _ => {
-                let upto = self.upto;
+                let (upto, role) = (self.upto, partition.role());
                 // The semaphore is never closed.
                 let _turn = SEARCHES.acquire().await;
-                let search = spawn_blocking(move || match timestamp {
-                    special::MAX_TIMESTAMP => partition.at_max_time(upto),
-                    _ => partition.at_time(timestamp, upto),
+                let search = spawn_blocking(move || {
+                    let found = match timestamp {
+                        special::MAX_TIMESTAMP => partition.at_max_time(upto),
+                        _ => partition.at_time(timestamp, upto),
+                    };
+                    // A former leader may have cut its log meanwhile. A client that finds no record would go to the end.
+                    if partition.role() != role {
+                        return Err(ErrorCode::NotLeaderOrFollower);
+                    }
+                    found
                 });
                 search.await.unwrap_or(Err(ErrorCode::UnknownServerError))
             }
