@@ -330,3 +330,16 @@ fn a_node_that_cannot_start_enough_threads_exits_with_an_error() {
     }
     assert!(!folder.join("data").exists());
 }
+
+#[test]
+fn a_node_whose_logs_cannot_be_opened_exits_with_an_error() {
+    let folder = TestFolder::make();
+    Start::on(folder.path()).start().stop();
+    let checkpoint = folder.join("recovery-point-offset-checkpoint");
+    let _ = fs::remove_file(&checkpoint);
+    // This link leads to itself, so it cannot be opened.
+    std::os::unix::fs::symlink(&checkpoint, &checkpoint).unwrap();
+    let (has_succeeded, said) = Start::on(folder.path()).begin().ended(Duration::from_secs(60));
+    assert!(!has_succeeded && !said.starts_with("it goes on"), "{said}");
+    assert!(said.contains("all log dirs are offline"), "{said}");
+}

@@ -66,7 +66,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 use tracing::{error, warn};
@@ -210,9 +210,10 @@ impl Node {
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             opened.sockets.into_iter().partition(|bound| bound.controller);
         let as_controller = Announcement::new(&config, &of_controller, http, startup_lines);
+        let (unopened, logs_failed) = oneshot::channel();
         let joining = async {
             let listen = Listening::start(of_controller, &services, open_files.connections);
-            let follow = follow_metadata(&services, timing.register_until, lacks_keys);
+            let follow = follow_metadata(&services, timing.register_until, lacks_keys, unopened);
             let (listening, (mut observing, fetchers)) = join_quorum(&services, listen, follow, as_controller).await?;
             let config = services.metadata.config();
             let sockets = sockets::follow(of_broker, &config);
@@ -231,8 +232,10 @@ impl Node {
             }
             Ok((listening, watching, broker, observing, fetchers))
         };
-        // The metadata log is watched meanwhile: if it failed, `joining` would wait forever.
+        // If the logs or the metadata log fail, `joining` may wait forever.
         let joined: Result<_, Failure> = tokio::select! {
+            biased;
+            Ok(failure) = logs_failed => Err(failure),
             joined = joining => joined,
             failure = failed(&quorum) => Err(failure),
         };
@@ -451,6 +454,7 @@ async fn follow_metadata(
     services: &Arc<Services>,
     until: Instant,
     lacks_keys: bool,
+    unopened: oneshot::Sender<Failure>,
 ) -> Result<(Observing, Arc<Fetchers>), Failure> {
     let (config, quorum) = (services.metadata.config(), &services.controller.quorum);
     let mut observer = Observer::new(services.metadata.log.clone());
@@ -470,7 +474,7 @@ async fn follow_metadata(
         name_unserved_features(services, &image);
     }
     let fetchers = Arc::new(fetchers(services));
-    let observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone());
+    let observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone(), unopened);
     services.metadata.published.wait_for(image.offset).await;
     if lacks_keys {
         // The dynamic configs are applied by now, so the stores have to be readable.

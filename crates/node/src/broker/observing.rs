@@ -27,22 +27,28 @@ const PROGRESS: Duration = Duration::from_secs(10);
 /// The task that follows the metadata log.
 pub struct Observing {
     task: JoinHandle<()>,
-    /// Receives one message: the partitions have their roles, or the logs could not be opened.
-    hosting: oneshot::Receiver<Result<(), Failure>>,
+    /// Receives a message once the partitions have their roles.
+    hosting: oneshot::Receiver<()>,
     /// The offset of this broker's registration in the metadata log, once the controller has accepted it.
     registered: watch::Sender<Option<Offset>>,
 }
 
 impl Observing {
     /// `image`: the state of the cluster when the logs are opened. It decides which partition folders belong to this
-    /// broker.
-    pub fn start(observer: Observer, services: Arc<Services>, fetchers: Arc<Fetchers>, image: Arc<Image>) -> Observing {
+    /// broker. `unopened` gets the error if they cannot be opened. No more metadata is applied then.
+    pub fn start(
+        observer: Observer,
+        services: Arc<Services>,
+        fetchers: Arc<Fetchers>,
+        image: Arc<Image>,
+        unopened: oneshot::Sender<Failure>,
+    ) -> Observing {
         let (told, hosting) = oneshot::channel();
         let (registered, registration) = watch::channel(None);
         let listener = Arc::new(Changed::new(services.clone(), fetchers));
         let published = services.metadata.published.clone();
         let preparing = prepare(services, image, registration);
-        let following = async move { observe(observer, listener, &published, preparing, told).await };
+        let following = async move { observe(observer, listener, &published, preparing, told, unopened).await };
         let task = critical_task::spawn("following the metadata", following);
         Observing {
             task,
@@ -55,8 +61,8 @@ impl Observing {
     /// registration.
     pub async fn hosts(&mut self, broker_epoch: Offset) -> Result<(), Failure> {
         self.registered.send_replace(Some(broker_epoch));
-        let ended = || Err("the metadata log ended before the logs were open".into());
-        (&mut self.hosting).await.unwrap_or_else(|_| ended())
+        let hosting = (&mut self.hosting).await;
+        hosting.map_err(|_| "the metadata log ended before the logs were open".into())
     }
 
     /// Stops applying metadata at once. The last published image stays readable.
@@ -72,21 +78,22 @@ async fn observe(
     listener: Arc<Changed>,
     published: &Published,
     preparing: impl Future<Output = Result<(), Failure>>,
-    told: oneshot::Sender<Result<(), Failure>>,
+    told: oneshot::Sender<()>,
+    unopened: oneshot::Sender<Failure>,
 ) {
     let mut opened = Ok(());
     let opening = async { opened = preparing.await };
     let goes_on = observer.run_until(listener.clone(), published, opening).await;
-    if opened.is_err() {
+    if let Err(failure) = opened {
         // The receiver is gone if the node was told to stop.
-        let _ = told.send(opened);
+        let _ = unopened.send(failure);
         return;
     }
     if !goes_on {
         return;
     }
     let told = async {
-        let _ = told.send(Ok(()));
+        let _ = told.send(());
         std::future::pending().await
     };
     listener.host();
