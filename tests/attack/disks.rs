@@ -84,3 +84,26 @@ fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
     produce("t");
     cluster.until_same(1, 2, "t");
 }
+
+#[test]
+fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
+    let folder = TestFolder::make();
+    let (faults, start) = (Faults::new(folder.path()), || Start::on(&folder.join("data")));
+    let broker = faults.under(start()).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    let use_topic = |client: &mut Client| {
+        assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+        client.await_leaders().unwrap();
+        let produced = client.produce("t", 0, batch("r", 1, 10, BatchSpec::default())).unwrap();
+        assert_eq!((produced.error_code, produced.base_offset), (0, 0));
+    };
+    use_topic(&mut client);
+    faults.only_in("-delete");
+    faults.renames_fail();
+    // The node may end before it responds.
+    let _ = client.delete_topic("t");
+    let (_, said) = broker.ended(PATIENCE);
+    assert!(!said.starts_with("it goes on"), "{said}");
+    let broker = start().start();
+    use_topic(&mut Client::connect(broker.address()).unwrap());
+}

@@ -20,7 +20,8 @@ struct faults {
     int64_t read_delay_ms; /* delay of reads at a position */
     int64_t syncs;         /* number of syncs begun; written by this library */
     int64_t reads;
-    char path[216]; /* only files whose path contains this are affected */
+    int64_t rename_errno;  /* error of rename */
+    char path[208]; /* only files whose path contains this are affected */
 };
 
 static volatile struct faults *faults;
@@ -88,3 +89,11 @@ ssize_t pread64(int file, void *bytes, size_t size, off64_t at) {
 }
 
 ssize_t pread(int file, void *bytes, size_t size, off_t at) { return pread64(file, bytes, size, at); }
+
+int rename(const char *from, const char *to) {
+    if (faults && faults->rename_errno && strstr(to, (const char *)faults->path)) {
+        errno = faults->rename_errno;
+        return -1;
+    }
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
+}

@@ -22,7 +22,8 @@ const SYNC_DELAY: u64 = 16;
 const READ_DELAY: u64 = 24;
 const SYNCS: u64 = 32;
 const READS: u64 = 40;
-const PATH: u64 = 48;
+const RENAME_ERROR: u64 = 48;
+const PATH: u64 = 56;
 const SIZE: u64 = 264;
 const IO_ERROR: i64 = 5;
 
@@ -56,6 +57,10 @@ impl Faults {
     /// Makes syncs (`fsync`) fail or work again.
     pub fn syncs_fail(&self, fail: bool) {
         self.set(SYNC_ERROR, if fail { IO_ERROR } else { 0 });
+    }
+
+    pub fn renames_fail(&self) {
+        self.set(RENAME_ERROR, IO_ERROR);
     }
 
     pub fn syncs_take(&self, time: Duration) {

@@ -66,7 +66,7 @@ pub struct Dir {
     lock: Mutex<Option<File>>,
     offline: AtomicBool,
     why_unusable: Option<String>,
-    /// Set if the disk has refused a new log. Housekeeping then takes the dir offline.
+    /// Set if the disk has refused to create or delete a log. Housekeeping then takes the dir offline.
     pub(crate) failure: OnceLock<String>,
     pub(crate) last_stop: LastStop,
     is_backup: AtomicBool,

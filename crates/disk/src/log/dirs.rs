@@ -10,6 +10,7 @@ use crate::storage::replace::rename_if_there;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -219,9 +220,7 @@ impl LogDirs {
                     return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, reason));
                 }
                 // Otherwise this dir would keep the fewest logs, and all later logs would fail in it, too.
-                if limits::is_of_disk(&error) && dir.failure.set(reason.clone()).is_ok() {
-                    self.attention.notify_one();
-                }
+                self.note_failure(&dir, &error, &reason);
                 let broken = Broken {
                     dir,
                     reason: reason.clone(),
@@ -359,11 +358,20 @@ impl LogDirs {
         let renamed = log.rename_folder(target.clone());
         renamed.map_err(|error| {
             let message = format!("{} cannot be renamed: {error}", log.path().display());
+            // The folder would block the next log of its name. The next start sets it aside.
+            self.note_failure(&hosted.dir, &error, &message);
             Rejection::new(ErrorCode::KafkaStorageError, message)
         })?;
         self.table_mut().doomed.push((due, target));
         self.attention.notify_one();
         Ok(())
+    }
+
+    /// Lets housekeeping take the dir offline if the error concerns its whole disk.
+    fn note_failure(&self, dir: &Dir, error: &io::Error, reason: &str) {
+        if limits::is_of_disk(error) && dir.failure.set(reason.to_owned()).is_ok() {
+            self.attention.notify_one();
+        }
     }
 
     /// Notes the incarnation id of this broker in all log dirs. Called before the broker registers. After a crash, the
