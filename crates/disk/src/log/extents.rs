@@ -87,14 +87,19 @@ impl Extents {
     /// `is_intact`: nothing that was written since this file was created can be lost.
     pub fn open(dir: &Path, is_intact: bool) -> io::Result<Extents> {
         let path = dir.join(NAME);
-        if !is_intact {
-            remove_if_there(&path)?;
-        }
         if system::mount_id(dir).is_none() {
+            remove_if_there(&path)?;
             return Ok(Extents::none());
         }
+        // An outdated file is emptied and not replaced. If this start is interrupted, a new inode would look like a restored backup.
         let mut open = File::options();
-        let file = Arc::new(open.read(true).write(true).create(true).truncate(false).open(&path)?);
+        let file = Arc::new(
+            open.read(true)
+                .write(true)
+                .create(true)
+                .truncate(!is_intact)
+                .open(&path)?,
+        );
         let parts = file.metadata()?.len() / BYTES_AT_ONCE as u64;
         let mut state = UnusedRows::default();
         for _ in 0..parts {

@@ -152,9 +152,13 @@ pub fn write_running(folder: &Path, intact: &[Uuid], incarnation: Uuid) -> io::R
 
 /// Called after a disk error: the disk may have lost data that the page cache still holds.
 pub fn forget_running(folder: &Path) {
-    // If the file cannot be removed either, the disk must be mounted again before it can be used, and the next start
-    // notices the new mount.
-    let _ = remove_if_there(&folder.join(RUNNING));
+    // An empty file still shows that Ottla has used this folder. If it cannot even be removed, the disk must be mounted again
+    // before it can be used, and the next start notices the new mount.
+    let path = folder.join(RUNNING);
+    let emptied = std::fs::File::options().write(true).truncate(true).open(&path);
+    if emptied.is_err() {
+        let _ = remove_if_there(&path);
+    }
 }
 
 /// Content of a marker file. An unreadable one counts as empty, because its existence alone already says something.
@@ -243,6 +247,18 @@ mod tests {
     }
 
     #[test]
+    fn a_start_that_is_interrupted_does_not_make_a_folder_a_copy() {
+        let folder = TestFolder::make();
+        let folder = folder.path();
+        std::fs::write(folder.join("meta.properties"), "").unwrap();
+        // While this file is open, a new one cannot get its inode.
+        let _first = std::fs::File::create(folder.join(extents::NAME)).unwrap();
+        write_running(folder, &[], Uuid::ONE).unwrap();
+        extents::Extents::open(folder, false).unwrap();
+        assert!(system::mount_id(folder).is_none() || !read(folder).unwrap().is_copy);
+    }
+
+    #[test]
     fn a_folder_whose_changed_files_were_restored_does_not_count_as_intact() {
         let folder = TestFolder::make();
         let (folder, extents) = (folder.path(), folder.path().join(extents::NAME));
@@ -298,6 +314,7 @@ mod tests {
         write_running(folder, &intact(), other).unwrap();
         forget_running(folder);
         assert_eq!(intact(), [], "the disk has failed");
+        assert!(read(folder).unwrap().known_here);
         (0..100).for_each(|id| write_running(folder, &intact(), Uuid([id; 16])).unwrap());
         assert!(intact().len() <= REMEMBERED + 1);
     }
