@@ -334,6 +334,17 @@ impl Dir {
         self.write_checkpoint(name, told)
     }
 
+    /// Removes a log that has left this dir from the cleaner's checkpoint.
+    pub(crate) fn forget_cleaned(&self, log: &TopicPartition) -> io::Result<()> {
+        let _writing = self.keeping.lock();
+        let known = self.checkpoints.lock().get(checkpoint::CLEANER_OFFSETS).cloned();
+        let mut offsets = known.unwrap_or_default();
+        match offsets.remove(log) {
+            Some(_) => self.write_checkpoint(checkpoint::CLEANER_OFFSETS, offsets),
+            None => Ok(()),
+        }
+    }
+
     /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and
     /// recovery after a crash would apply those to the new one.
     pub(crate) fn forget_namesake(

@@ -1,6 +1,6 @@
 //! Opens all logs at start, on several threads. If a log cannot be opened, only that one is offline.
 
-use crate::log::dir::{Dir, FolderName, STRAY};
+use crate::log::dir::{DELETE, Dir, FolderName, STRAY};
 use crate::log::dirs::{Hosted, LogDirs};
 use crate::log::extents::Extent;
 use crate::log::inventory::Inventory;
@@ -145,7 +145,10 @@ impl FoundFolder {
         if self.is_future || self.dir.last_stop.clean || !self.dir.extents.excludes(topic_id, self.partition) {
             return Ok(false);
         }
-        let is_identity = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() == folder::METADATA);
+        // The file may still have its temporary name.
+        let is_identity = |file: io::Result<DirEntry>| {
+            file.is_ok_and(|file| file.file_name().to_string_lossy().starts_with(folder::METADATA))
+        };
         Ok(std::fs::read_dir(path)?.all(is_identity))
     }
 
@@ -607,12 +610,7 @@ impl LogDirs {
             known = None;
         }
         let Some(topic_id) = known else {
-            let unique = Uuid((self.random)());
-            let name = FolderName::with_suffix(&found.topic, found.partition, unique, STRAY);
-            let target = found.dir.path().join(name);
-            crash_point::reached();
-            std::fs::rename(path, &target)?;
-            return Ok(Opened::Stray(target));
+            return self.rename_folder(found, STRAY).map(Opened::Stray);
         };
         if found.is_unfinished(path, topic_id)? && holds(Rule::RemoveUnfinishedLogs) {
             crash_point::reached();
@@ -630,8 +628,10 @@ impl LogDirs {
         // truncated or compacted, or the copy may have a gap. Without its log, it may hold the only remaining records.
         let original = self.hosted(&found.topic, found.partition);
         if found.is_future && original.is_some_and(|original| original.dir.is_online()) {
+            // It is renamed first, because Kafka would continue a copy that has lost only some of its segments.
+            let doomed = self.rename_folder(found, DELETE)?;
             crash_point::reached();
-            std::fs::remove_dir_all(path)?;
+            std::fs::remove_dir_all(doomed)?;
             let log = Log::create(place, settings, now)?;
             return Ok(Opened::Log(Box::new(log), OpenReport::default()));
         }
@@ -641,6 +641,15 @@ impl LogDirs {
         let how = found.how_to_open(topic_id, replicated, now);
         let (log, report) = Log::open(place, settings, &how)?;
         Ok(Opened::Log(Box::new(log), report))
+    }
+
+    /// Gives a folder a unique name with this suffix, and returns its new path.
+    fn rename_folder(&self, found: &FoundFolder, suffix: &str) -> io::Result<PathBuf> {
+        let name = FolderName::with_suffix(&found.topic, found.partition, Uuid((self.random)()), suffix);
+        let target = found.dir.path().join(name);
+        crash_point::reached();
+        std::fs::rename(found.dir.path().join(&found.name), &target)?;
+        Ok(target)
     }
 }
 

@@ -252,6 +252,11 @@ impl LogDirs {
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         // A full disk may have had no room for the mark.
         flush_names(moving.log.dir.path());
+        // Kafka's cleaner stops for good if two log dirs name the same partition. After an error, the next checkpoint does this.
+        let _ = moving
+            .log
+            .dir
+            .forget_cleaned(&(copy.log.topic().to_string(), copy.log.partition()));
         Ok(())
     }
 }

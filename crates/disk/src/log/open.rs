@@ -24,7 +24,7 @@ use crate::log::start;
 use crate::log::{recover, segment_list};
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
-use crate::storage::replace::{read_if_small, remove_if_there, replace, sync, sync_folder};
+use crate::storage::replace::{read_if_small, remove_if_there, replace, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, partition_metadata};
@@ -302,8 +302,7 @@ impl Opening<'_> {
                     self.store_doubt(self.how.log_start)?;
                     self.warn("partition.metadata was missing or unreadable and is written anew".into());
                 }
-                partition_metadata::write(&path, self.place.topic_id)?;
-                sync(&path)
+                partition_metadata::write(&path, self.place.topic_id)
             }
         }
     }
@@ -675,7 +674,8 @@ impl Opening<'_> {
             recovery_point,
             log_start: needed_from,
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
-            is_dense: self.how.is_own && !self.was_compacted(),
+            // Kafka may have copied the gaps of a log that was once compacted, and notes that nowhere.
+            is_dense: self.how.is_own && !self.was_compacted() && !(self.how.may_follow_kafka && self.how.lost_power()),
             uncompacted_from: self.uncompacted_from(),
             lost_power: self.how.lost_power(),
             suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,

@@ -246,7 +246,6 @@ impl Log {
         // Flushed before the first record is written. Otherwise the records could survive a power failure without their
         // topic id, and a later topic of the same name would take them for its own.
         let made = partition_metadata::write(&identity, place.topic_id)
-            .and_then(|()| replace::sync(&identity))
             .and_then(|()| {
                 if start > 0 {
                     start::keep(&folder, &place, start)

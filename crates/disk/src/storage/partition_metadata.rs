@@ -1,8 +1,6 @@
 //! `partition.metadata`: the topic id of a partition folder. The file has 43 bytes and no newline at the end.
 
-use crate::storage::replace::read_small;
-use ottla_base::system::crash_point;
-use ottla_base::system::crash_point::half;
+use crate::storage::replace::{read_small, replace};
 use ottla_base::types::Uuid;
 use std::io;
 use std::path::Path;
@@ -30,12 +28,9 @@ pub fn read(path: &Path) -> io::Result<MetadataContent> {
     Ok(decode(&bytes).map_or(MetadataContent::Noise, MetadataContent::TopicId))
 }
 
-/// Writes the file. This is not atomic: an incomplete file is unreadable, and is rebuilt from the cluster metadata.
+/// Writes and flushes the file. That must be atomic, because Kafka does not start if it finds an empty one.
 pub fn write(path: &Path, topic_id: Uuid) -> io::Result<()> {
-    let text = encode(topic_id);
-    crash_point::before_opening()?;
-    crash_point::reached_before_writing(|| std::fs::write(path, half(text.as_ref())))?;
-    std::fs::write(path, text)
+    replace(path, encode(topic_id).as_bytes(), true)
 }
 
 fn decode(bytes: &[u8]) -> Option<Uuid> {

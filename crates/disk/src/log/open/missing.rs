@@ -230,7 +230,8 @@ impl Opening<'_> {
             // Compaction makes gaps only below the recovery point. Gaps above it are rare, so they count as losses,
             // even if that causes a needless copy.
             None if next.base_offset > self.how.recovery_point => Ok(next.base_offset),
-            None if closed.size() == 0 && listed(closed) != Some(Some(0)) => Ok(next.base_offset),
+            // Kafka keeps no list of the segments that its cleaner has emptied.
+            None if self.how.is_own && closed.size() == 0 && listed(closed) != Some(Some(0)) => Ok(next.base_offset),
             // If the next segment is not listed, this one may have been truncated since.
             None if listed(next).is_some() && listed(closed).flatten() > Some(closed.size()) => Ok(next.base_offset),
             // Without the list, nothing proves that there was no segment in the gap.

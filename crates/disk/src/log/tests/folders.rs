@@ -186,8 +186,8 @@ fn a_start_after_a_clean_shutdown_needs_no_recovery() {
 }
 
 #[test]
-fn a_gap_within_a_transaction_does_not_end_a_log_that_kafka_may_have_compacted() {
-    for was_kafka in [true, false] {
+fn a_gap_does_not_end_a_log_that_kafka_may_have_compacted() {
+    for (was_kafka, cleaned) in [(true, "0\n1\nt 0 0\n"), (true, "0\n0\n"), (false, "0\n1\nt 0 0\n")] {
         let broker = Broker::start();
         broker.create(0);
         let log = broker.dirs.get("t", 0).unwrap();
@@ -202,9 +202,9 @@ fn a_gap_within_a_transaction_does_not_end_a_log_that_kafka_may_have_compacted()
             .unwrap()
             .set_len(size)
             .unwrap();
-        for name in [checkpoint::RECOVERY_POINTS, checkpoint::CLEANER_OFFSETS] {
-            std::fs::write(broker.path("one").join(name), "0\n1\nt 0 0\n").unwrap();
-        }
+        std::fs::write(broker.path("one").join(checkpoint::RECOVERY_POINTS), "0\n1\nt 0 0\n").unwrap();
+        // A log that Kafka has copied with its gaps is not in the cleaner's checkpoint.
+        std::fs::write(broker.path("one").join(checkpoint::CLEANER_OFFSETS), cleaned).unwrap();
         std::fs::write(broker.path("one/.ottla_running"), "").unwrap();
         std::fs::remove_file(broker.path("one/.kafka_cleanshutdown")).unwrap();
         if !was_kafka {
@@ -1730,4 +1730,54 @@ fn a_folder_that_was_copied_after_a_clean_stop_replaces_an_original_that_was_par
         let (broker, _) = broker.restart(false);
         assert!(broker.path("one/t-1").exists() && !broker.path("two/t-1").exists());
     }
+}
+
+#[test]
+fn a_segment_that_kafka_has_emptied_is_no_loss() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
+    for suffix in ["log", "index", "timeindex"] {
+        std::fs::write(broker.path(&format!("one/t-0/{:020}.{suffix}", 0)), "").unwrap();
+    }
+    std::fs::write(broker.path("one").join(checkpoint::CLEANER_OFFSETS), "0\n1\nt 0 10\n").unwrap();
+    for name in [".kafka_cleanshutdown", ".ottla_running", ".ottla_extents"] {
+        let _ = std::fs::remove_file(broker.path("one").join(name));
+    }
+    let replicated = OneTopic {
+        is_replicated: true,
+        ..ONLY_REPLICA
+    };
+    assert_eq!(broker.restart_with(false, &replicated).1.doubtful, []);
+}
+
+#[test]
+fn a_moved_log_leaves_the_cleaner_checkpoint_of_its_old_dir_at_once() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    broker.dirs.get("t", 0).unwrap().set_cleaned_to(Some(10));
+    assert!(broker.dirs.checkpoint_cleaned().is_empty());
+    let noted = || std::fs::read_to_string(broker.path("one").join(checkpoint::CLEANER_OFFSETS)).unwrap();
+    assert!(noted().contains("t 0 10"));
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    broker.finish_move();
+    assert!(!noted().contains("t 0"));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_old_copy_is_renamed_before_its_files_are_removed() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 20);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    let copy = std::fs::File::open(broker.moving().copy.log.path()).unwrap();
+    let _restarted = broker.restart(true);
+    // The system still knows the last name of a folder that is open.
+    let name = std::fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&copy))).unwrap();
+    assert!(name.to_string_lossy().ends_with("-delete (deleted)"), "{name:?}");
 }
