@@ -232,14 +232,8 @@ impl Node {
             }
             Ok((listening, watching, broker, observing, fetchers))
         };
-        // If the logs or the metadata log fail, `joining` may wait forever.
-        let joined: Result<_, Failure> = tokio::select! {
-            biased;
-            Ok(failure) = logs_failed => Err(failure),
-            joined = joining => joined,
-            failure = failed(&quorum) => Err(failure),
-        };
-        let (listening, watching, broker, observing, fetchers) = joined?;
+        let (listening, watching, broker, observing, fetchers) =
+            unless_logs_fail(joining, &quorum, logs_failed).await?;
         let stay_registered = || critical_task::spawn("registering the controller", stay_registered(services.clone()));
         Ok(Node {
             listening,
@@ -441,6 +435,20 @@ fn timing(config: &BrokerConfig) -> Timing {
     Timing {
         heartbeat_interval: milliseconds(config.broker_heartbeat_interval_ms().max(1)),
         register_until: Instant::now() + milliseconds(config.initial_broker_registration_timeout_ms()),
+    }
+}
+
+/// Runs a part of the start, which might wait forever if the metadata log fails or the other logs cannot be opened.
+async fn unless_logs_fail<T>(
+    starting: impl Future<Output = Result<T, Failure>>,
+    quorum: &Quorum,
+    logs_failed: oneshot::Receiver<Failure>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        biased;
+        Ok(failure) = logs_failed => Err(failure),
+        started = starting => started,
+        failure = failed(quorum) => Err(failure),
     }
 }
 
