@@ -107,3 +107,25 @@ fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
     let broker = start().start();
     use_topic(&mut Client::connect(broker.address()).unwrap());
 }
+
+#[test]
+fn a_move_that_a_disk_refuses_leaves_no_folder() {
+    let folder = TestFolder::make();
+    let (faults, dirs) = (Faults::new(folder.path()), DIRS.map(|dir| folder.join(dir)));
+    let both = format!("{},{}", dirs[0].display(), dirs[1].display());
+    let broker = faults.under(Start::on(&dirs[0]).set("log.dirs", &both)).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let produced = client.produce("t", 0, batch("r", 1, 10, BatchSpec::default()));
+    assert_eq!(produced.unwrap().error_code, 0);
+    let target = dirs.iter().find(|dir| !dir.join("t-0").exists()).unwrap();
+    faults.only_in("partition.metadata");
+    faults.renames_fail();
+    assert_ne!(client.move_replica("t", 0, target).unwrap(), 0);
+    // The next start would continue that move.
+    let mut names = std::fs::read_dir(target)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name());
+    assert!(!names.any(|name| name.to_string_lossy().ends_with("-future")));
+}

@@ -1,5 +1,6 @@
 //! One entry of `log.dirs`: its lock file, its identity, its checkpoints, and the names of its folders.
 
+use crate::log::extents;
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
@@ -103,6 +104,10 @@ impl Dir {
         spread_folders(path);
         let meta = meta_properties::read(path)?;
         let mut last_stop = last_stop::read(path)?;
+        if last_stop.is_copy {
+            // Emptying that file would erase a sign of the restore, which the next start needs if this one is interrupted.
+            remove_if_there(&path.join(extents::NAME))?;
+        }
         let extents = Extents::open(path, last_stop.is_same_mount)?;
         if !last_stop.clean && !extents.is_intact() {
             // Without the extents, missing records would go unnoticed.

@@ -11,7 +11,7 @@ use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
@@ -320,7 +320,8 @@ impl LogDirs {
         let mut deleted = copy.map_or(Ok(()), |copy| self.doom(&copy, now));
         for log in replaced.iter().chain(&log) {
             let due = now.saturating_add(log.log.settings().file_delete_delay_ms);
-            deleted = deleted.and(self.doom(log, due));
+            let renamed = self.try_to_doom(log, due);
+            deleted = deleted.and(renamed.map_err(|error| self.deletion_failed(&log.dir, &log.log.path(), &error)));
         }
         deleted.and(broken.map_or(Ok(()), |_| self.doom_unopened(topic, partition, now)))
     }
@@ -337,10 +338,8 @@ impl LogDirs {
             }
             let target = FolderName::with_suffix(topic, partition, Uuid((self.random)()), DELETE);
             let target = dir.path().join(target);
-            let renamed = rename_if_there(&folder, &target).map_err(|error| {
-                let message = format!("{} cannot be renamed: {error}", folder.display());
-                Rejection::new(ErrorCode::KafkaStorageError, message)
-            })?;
+            let renamed =
+                rename_if_there(&folder, &target).map_err(|error| self.deletion_failed(dir, &folder, &error))?;
             if renamed {
                 self.table_mut().doomed.push((now, target));
                 self.attention.notify_one();
@@ -351,20 +350,26 @@ impl LogDirs {
 
     /// Deletes a log that was already taken out of the table: renames its folder, which is removed at the time `due`.
     pub(crate) fn doom(&self, hosted: &Hosted, due: Timestamp) -> Result<(), Rejection> {
+        let renamed = self.try_to_doom(hosted, due);
+        renamed.map_err(|error| not_renamed(&hosted.log.path(), &error))
+    }
+
+    fn try_to_doom(&self, hosted: &Hosted, due: Timestamp) -> io::Result<()> {
         let log = &hosted.log;
         log.retire();
         let name = FolderName::with_suffix(log.topic(), log.partition(), Uuid((self.random)()), DELETE);
         let target = hosted.dir.path().join(name);
-        let renamed = log.rename_folder(target.clone());
-        renamed.map_err(|error| {
-            let message = format!("{} cannot be renamed: {error}", log.path().display());
-            // The folder would block the next log of its name. The next start sets it aside.
-            self.note_failure(&hosted.dir, &error, &message);
-            Rejection::new(ErrorCode::KafkaStorageError, message)
-        })?;
+        log.rename_folder(target.clone())?;
         self.table_mut().doomed.push((due, target));
         self.attention.notify_one();
         Ok(())
+    }
+
+    /// The folder would block the next log of its name until a start sets it aside, so its dir may have to go offline.
+    fn deletion_failed(&self, dir: &Dir, folder: &Path, error: &io::Error) -> Rejection {
+        let rejection = not_renamed(folder, error);
+        self.note_failure(dir, error, &rejection.message);
+        rejection
     }
 
     /// Lets housekeeping take the dir offline if the error concerns its whole disk.
@@ -474,4 +479,9 @@ fn same_topic(log: Arc<Log>, topic_id: Uuid) -> Result<Arc<Log>, Rejection> {
         log.topic_id()
     );
     Err(Rejection::new(ErrorCode::InconsistentTopicId, message))
+}
+
+fn not_renamed(folder: &Path, error: &io::Error) -> Rejection {
+    let message = format!("{} cannot be renamed: {error}", folder.display());
+    Rejection::new(ErrorCode::KafkaStorageError, message)
 }

@@ -120,8 +120,9 @@ impl FoundFolder {
             extent_at_stop: self.extent_at_stop(&key, topic_id),
             is_own: self.dir.last_stop.known_here,
             is_foreign,
-            // On the same mount the power has not failed. If the extent of a log is unknown then, another program has created it.
-            may_follow_kafka: checkpoints.may_be_from_kafka || self.dir.last_stop.is_same_mount,
+            // With intact extents, the power has not failed since a start has opened all logs. If the extent of a log is unknown
+            // then, another program has created it.
+            may_follow_kafka: checkpoints.may_be_from_kafka || self.dir.extents.is_intact(),
             cleaned_to: offset(&checkpoints.cleaned),
             now,
         }

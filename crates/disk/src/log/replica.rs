@@ -257,7 +257,8 @@ impl Log {
         let segment = made.inspect_err(|_| {
             // An incomplete folder would block the next attempt. Listing it needs a file descriptor, and there may be
             // none left, so its files are removed by name.
-            let _ = replace::remove_if_there(&folder.named(folder::METADATA));
+            let _ = replace::remove_if_there(&identity);
+            let _ = replace::remove_if_there(&replace::with_suffix(&identity, replace::TEMPORARY));
             let _ = replace::remove_if_there(&folder.named(folder::START));
             let _ = replace::remove_if_there(&folder.file(start, folder::LOG));
             let _ = std::fs::remove_dir(&place.folder);

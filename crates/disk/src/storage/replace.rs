@@ -8,9 +8,11 @@ use std::io;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+pub(crate) const TEMPORARY: &str = ".tmp";
+
 /// Writes `<path>.tmp` and renames it to `path`. With `durable`, the file is flushed when this returns.
 pub fn replace(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
-    let temporary = with_suffix(path, ".tmp");
+    let temporary = with_suffix(path, TEMPORARY);
     crash_point::reached();
     crash_point::before_opening()?;
     let mut file = File::create(&temporary)?;

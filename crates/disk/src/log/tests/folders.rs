@@ -1781,3 +1781,23 @@ fn an_old_copy_is_renamed_before_its_files_are_removed() {
     let name = std::fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&copy))).unwrap();
     assert!(name.to_string_lossy().ends_with("-delete (deleted)"), "{name:?}");
 }
+
+#[test]
+fn a_lost_write_ends_the_log_even_if_the_first_start_after_the_power_failure_is_interrupted() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 1);
+    let log = broker.dirs.get("t", 0).unwrap();
+    let size = log.size();
+    broker.fill(0, 20);
+    let first = std::fs::File::options().write(true).open(log.segments()[0].log_path());
+    first.unwrap().set_len(size).unwrap();
+    let Broker { folder, dirs } = broker;
+    drop((log, dirs));
+    std::fs::write(folder.path().join("one/.ottla_running"), "").unwrap();
+    // This start registers, but opens no log.
+    let dirs = open(&folder);
+    dirs.begin(Uuid::ONE);
+    let (broker, _) = Broker { folder, dirs }.restart(false);
+    assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 1);
+}
