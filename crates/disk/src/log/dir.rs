@@ -1,6 +1,5 @@
 //! One entry of `log.dirs`: its lock file, its identity, its checkpoints, and the names of its folders.
 
-use crate::log::extents;
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
@@ -104,10 +103,6 @@ impl Dir {
         spread_folders(path);
         let meta = meta_properties::read(path)?;
         let mut last_stop = last_stop::read(path)?;
-        if last_stop.is_copy {
-            // Emptying that file would erase a sign of the restore, which the next start needs if this one is interrupted.
-            remove_if_there(&path.join(extents::NAME))?;
-        }
         let extents = Extents::open(path, last_stop.is_same_mount)?;
         if !last_stop.clean && !extents.is_intact() {
             // Without the extents, missing records would go unnoticed.
@@ -129,6 +124,8 @@ impl Dir {
         };
         if dir.last_stop.is_copy {
             dir.note_backup();
+            // If this start is interrupted, the next one may see no sign of the restore, and must not trust the old incarnation ids.
+            last_stop::forget_running(path);
         }
         Ok(Some(dir))
     }

@@ -150,7 +150,7 @@ pub fn write_running(folder: &Path, intact: &[Uuid], incarnation: Uuid) -> io::R
     replace(&folder.join(RUNNING), text.as_bytes(), false)
 }
 
-/// Called after a disk error: the disk may have lost data that the page cache still holds.
+/// Makes the next start assume that records were lost: after a restore, or after a disk error, which the page cache may hide.
 pub fn forget_running(folder: &Path) {
     // An empty file still shows that Ottla has used this folder. If it cannot even be removed, the disk must be mounted again
     // before it can be used, and the next start notices the new mount.

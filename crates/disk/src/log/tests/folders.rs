@@ -1801,3 +1801,14 @@ fn a_lost_write_ends_the_log_even_if_the_first_start_after_the_power_failure_is_
     let (broker, _) = Broker { folder, dirs }.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 1);
 }
+
+#[test]
+fn a_restored_dir_does_not_pass_for_intact_after_an_interrupted_start() {
+    let broker = Broker::start();
+    broker.dirs.begin(Uuid::ONE);
+    // Some tools overwrite a file and then restore its time.
+    let extents = std::fs::File::create(broker.path("one/.ottla_extents")).unwrap();
+    extents.set_modified(std::time::UNIX_EPOCH).unwrap();
+    let (broker, _) = broker.restart(false).0.restart(false);
+    assert_eq!(broker.dirs.dirs()[0].last_stop().intact, []);
+}
