@@ -28,9 +28,11 @@ impl Log {
         if self.uncompared_missing_until().is_some() {
             return Ok(0);
         }
+        // As in Kafka, compaction comes first. Otherwise old values of a few keys could push the only values of all others out of the log.
+        let counted_below = self.awaits_compaction_from(now).unwrap_or(Offset::MAX);
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
-        match self.expendable(&self.segments(), now) {
+        match self.expendable(&self.segments(), counted_below, now) {
             Ok(0) => return Ok(0),
             Ok(_) => {}
             Err(error) => drop(self.replace_deleted_files(&error)),
@@ -44,7 +46,7 @@ impl Log {
             self.flush(self.end_offset(), now)?;
         }
         let delete = || {
-            let Some(start) = self.pass_expendable(&mut self.writer(), now)? else {
+            let Some(start) = self.pass_expendable(&mut self.writer(), counted_below, now)? else {
                 return Ok(0);
             };
             match start::flush(&self.folder) {
@@ -58,9 +60,14 @@ impl Log {
 
     /// Moves the log start offset past the expendable segments, and returns where the others begin. If all are expendable, a new
     /// active one is started first, so that the log end offset is kept.
-    fn pass_expendable(&self, writer: &mut Writer, now: Timestamp) -> io::Result<Option<Offset>> {
+    fn pass_expendable(
+        &self,
+        writer: &mut Writer,
+        counted_below: Offset,
+        now: Timestamp,
+    ) -> io::Result<Option<Offset>> {
         let segments = self.segments();
-        let expendable = self.expendable(&segments, now)?;
+        let expendable = self.expendable(&segments, counted_below, now)?;
         if expendable == 0 {
             return Ok(None);
         }
@@ -103,15 +110,16 @@ impl Log {
 
     /// How many of the oldest segments can be deleted.
     /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
-    /// without it, or if it is older than `retention.ms`.
-    fn expendable(&self, segments: &[Arc<Segment>], now: Timestamp) -> io::Result<usize> {
+    /// without it, or if it is older than `retention.ms`. Only the records below `counted_below` count towards the size.
+    fn expendable(&self, segments: &[Arc<Segment>], counted_below: Offset, now: Timestamp) -> io::Result<usize> {
         // Read anew each time, because a limit that was lifted must not apply to the records that were written since.
         let settings = &*self.settings();
         let (start, high_watermark) = (self.log_start(), self.high_watermark());
         let is_follower = self.is_follower.load(Ordering::Relaxed);
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if settings.delete && settings.retention_bytes >= 0 {
-            self.committed_bytes(segments, high_watermark) as i64 - settings.retention_bytes
+            // Uncommitted records may be truncated, and nothing would bring back what was deleted for them.
+            self.bytes_below(segments, high_watermark.min(counted_below)) as i64 - settings.retention_bytes
         } else {
             -1
         };
@@ -146,15 +154,15 @@ impl Log {
             && !matches!(last.locate(start - 1, last.size()), Ok(Some(_)))
     }
 
-    /// Only these count towards `retention.bytes`. The others may be truncated, and nothing would bring back what was deleted for them.
-    fn committed_bytes(&self, segments: &[Arc<Segment>], high_watermark: Offset) -> u64 {
-        if high_watermark >= self.end_offset() {
+    /// The size of the batches below this offset.
+    fn bytes_below(&self, segments: &[Arc<Segment>], offset: Offset) -> u64 {
+        if offset >= self.end_offset() {
             return self.size();
         }
-        let (whole, rest) = segments.split_at(segment_of(segments, high_watermark));
+        let (whole, rest) = segments.split_at(segment_of(segments, offset));
         let found = rest
             .first()
-            .and_then(|segment| segment.locate(high_watermark, segment.size()).ok()?);
+            .and_then(|segment| segment.locate(offset, segment.size()).ok()?);
         bytes_of(whole) + found.map_or(0, |(position, _)| position)
     }
 

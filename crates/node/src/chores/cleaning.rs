@@ -152,14 +152,15 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
 }
 
 impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Brake for Cleaners<C> {
-    /// Pauses the cleaner's thread as long as the rate limit demands. Returns `false` if the broker is stopping.
+    /// Pauses the cleaner's thread as long as the rate limit demands, or until that is changed. Returns `false` if the broker is stopping.
     fn moved(&self, bytes: u64) -> bool {
-        let rate = (self.config)().log_cleaner_io_max_bytes_per_second();
+        let current_rate = || (self.config)().log_cleaner_io_max_bytes_per_second();
+        let rate = current_rate();
         let mut rest = {
             let mut throttle = self.throttle.lock();
             throttle.moved(bytes, rate, self.began.elapsed())
         };
-        while !rest.is_zero() && !*self.stop.borrow() {
+        while !rest.is_zero() && !*self.stop.borrow() && current_rate().to_bits() == rate.to_bits() {
             let step = rest.min(STOP_CHECK);
             system::pause(step);
             rest -= step;

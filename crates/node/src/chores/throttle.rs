@@ -14,11 +14,15 @@ const LONGEST: f64 = 1e9;
 pub struct Throttle {
     /// The time at which all bytes so far would have been transferred at the limited rate.
     paid_at: Duration,
+    bytes_per_second: f64,
 }
 
 impl Throttle {
-    /// Returns how long to pause after transferring `bytes` more.
+    /// Returns how long to pause after transferring `bytes` more. Bytes that were transferred under another rate are forgotten.
     pub fn moved(&mut self, bytes: u64, bytes_per_second: f64, now: Duration) -> Duration {
+        if self.bytes_per_second.to_bits() != bytes_per_second.to_bits() {
+            (self.paid_at, self.bytes_per_second) = (Duration::ZERO, bytes_per_second);
+        }
         let seconds = (bytes as f64 / bytes_per_second).clamp(0.0, LONGEST);
         let cost = Duration::try_from_secs_f64(seconds).unwrap_or_default();
         self.paid_at = self.paid_at.max(now.saturating_sub(BURST)).saturating_add(cost);
@@ -51,7 +55,8 @@ mod tests {
         assert_eq!(waits, [700, 1_700, 2_700]);
         assert!(
             throttle.moved(1, 0.0, now).as_secs() > 1_000_000,
-            "no rate is no way on"
+            "a rate of 0 stops the transfer"
         );
+        assert_eq!(throttle.moved(1, 1_000.0, now), Duration::ZERO, "until it is raised");
     }
 }

@@ -108,13 +108,29 @@ fn grab(log: &Arc<Log>, end: Offset, now: Timestamp) -> Option<(f64, Dirty)> {
 }
 
 impl Log {
+    /// Where the dirty part begins, if the log is dirty enough for a round of compaction. That includes a log whose rounds fail,
+    /// because its followers would delete whatever it deletes.
+    pub(crate) fn awaits_compaction_from(&self, now: Timestamp) -> Option<Offset> {
+        let settings = self.settings();
+        if !settings.batches.compacted {
+            return None;
+        }
+        let Ok(facts) = self.facts(&settings) else {
+            return Some(self.log_start());
+        };
+        let dirt = Dirt::of(&facts, now)?;
+        dirt.is_enough(settings.min_cleanable_dirty_ratio)
+            .then_some(dirt.first_dirty)
+    }
+
     pub(crate) fn facts(&self, settings: &LogSettings) -> io::Result<LogFacts> {
         // The order matters: the segments are read last, so that they include the last stable offset, unless the log is
         // truncated meanwhile.
         let cuts = self.cleaning.cuts();
         let stable = self.last_stable_offset();
         let segments = self.segments();
-        let (start, cleaned_to) = (self.log_start(), self.cleaned_to());
+        let (start, end) = (self.log_start(), self.end_offset());
+        let cleaned_to = self.cleaned_to().filter(|cleaned_to| *cleaned_to <= end);
         let sealed = segments.len().saturating_sub(1);
         let dirty_from = cleaned_to.unwrap_or(start).max(start);
         let mut facts = Vec::with_capacity(segments.len());
@@ -134,7 +150,7 @@ impl Log {
         Ok(LogFacts {
             segments: facts,
             start,
-            end: self.end_offset(),
+            end,
             stable,
             cleaned_to,
             min_lag_ms: settings.min_compaction_lag_ms,

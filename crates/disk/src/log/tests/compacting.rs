@@ -688,6 +688,8 @@ fn the_minimum_lag_protects_records_without_a_timestamp() {
     world.log.roll(world.now).unwrap();
     world.now = world.log.segments()[0].modified().unwrap();
     assert_eq!(world.dirt().first_uncleanable, 0);
+    world.log.set_cleaned_to(Some(1_000));
+    assert_eq!(world.dirt().first_uncleanable, 0, "even with a wrong checkpoint");
     world.now += 60_001;
     assert_eq!(world.dirt().first_uncleanable, 1);
 }

@@ -315,3 +315,31 @@ fn retention_waits_for_the_end_of_a_round() {
     dirty.clean(&LIMITS, &Free, NOW).unwrap();
     assert_eq!(log.size(), 0);
 }
+
+#[test]
+fn records_that_wait_for_compaction_do_not_count_towards_the_retention_size() {
+    let mut world = compacted();
+    world.set(|settings| (settings.delete, settings.retention_bytes) = (true, 1_000));
+    let value = "v".repeat(60);
+    world.put("rare", Some(&value));
+    for _ in 0..50 {
+        world.put("frequent", Some(&value));
+    }
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
+    world.log.cleaning.rest_until(NOW + 1);
+    assert_eq!(
+        world.log.apply_retention(NOW).unwrap(),
+        0,
+        "nor after a round has failed"
+    );
+    world.clean();
+    world.log.apply_retention(NOW).unwrap();
+    assert_eq!(world.log.log_start(), 0);
+
+    // Records that survive compaction count.
+    for key in 0..50 {
+        world.put(&key.to_string(), Some(&value));
+    }
+    world.clean();
+    assert!(world.log.apply_retention(NOW).unwrap() > 0);
+}
