@@ -332,14 +332,22 @@ fn a_node_that_cannot_start_enough_threads_exits_with_an_error() {
 }
 
 #[test]
-fn a_node_whose_logs_cannot_be_opened_exits_with_an_error() {
-    let folder = TestFolder::make();
-    Start::on(folder.path()).start().stop();
-    let checkpoint = folder.join("recovery-point-offset-checkpoint");
-    let _ = fs::remove_file(&checkpoint);
-    // This link leads to itself, so it cannot be opened.
-    std::os::unix::fs::symlink(&checkpoint, &checkpoint).unwrap();
-    let (has_succeeded, said) = Start::on(folder.path()).begin().ended(Duration::from_secs(60));
-    assert!(!has_succeeded && !said.starts_with("it goes on"), "{said}");
-    assert!(said.contains("all log dirs are offline"), "{said}");
+fn a_node_exits_with_an_error_if_its_only_log_dir_or_the_one_with_the_metadata_cannot_be_opened() {
+    let cases: [(&[&str], _); 2] = [
+        (&["one"], "all log dirs are offline"),
+        (&["one", "two"], "the log dir with the metadata is offline"),
+    ];
+    for (names, reason) in cases {
+        let folder = TestFolder::make();
+        let dirs = Vec::from_iter(names.iter().map(|name| folder.join(name).display().to_string()));
+        let start = || Start::on(folder.path()).set("log.dirs", &dirs.join(","));
+        start().start().stop();
+        let checkpoint = folder.join("one/recovery-point-offset-checkpoint");
+        let _ = fs::remove_file(&checkpoint);
+        // This link leads to itself, so it cannot be opened.
+        std::os::unix::fs::symlink(&checkpoint, &checkpoint).unwrap();
+        let (has_succeeded, said) = start().begin().ended(Duration::from_secs(60));
+        assert!(!has_succeeded && !said.starts_with("it goes on"), "{said}");
+        assert!(said.contains(reason), "{said}");
+    }
 }

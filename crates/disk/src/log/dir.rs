@@ -3,7 +3,7 @@
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
-use crate::log::old_format;
+use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::replace::{remove_if_there, replace};
@@ -235,7 +235,7 @@ impl Dir {
 
     /// Marks a clean shutdown. This must be the last write to the dir.
     pub(crate) fn write_clean_stop(&self, broker_epoch: i64) -> io::Result<()> {
-        last_stop::write_clean(&self.path, broker_epoch)
+        last_stop::write_clean(&self.path, broker_epoch, losses::exist(&self.path))
     }
 
     /// Removes the lock file after a clean shutdown. A dir that has failed keeps it.
@@ -334,17 +334,6 @@ impl Dir {
         };
         told.insert(log.clone(), to);
         self.write_checkpoint(name, told)
-    }
-
-    /// Removes a log that has left this dir from the cleaner's checkpoint.
-    pub(crate) fn forget_cleaned(&self, log: &TopicPartition) -> io::Result<()> {
-        let _writing = self.keeping.lock();
-        let known = self.checkpoints.lock().get(checkpoint::CLEANER_OFFSETS).cloned();
-        let mut offsets = known.unwrap_or_default();
-        match offsets.remove(log) {
-            Some(_) => self.write_checkpoint(checkpoint::CLEANER_OFFSETS, offsets),
-            None => Ok(()),
-        }
     }
 
     /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and

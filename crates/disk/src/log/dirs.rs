@@ -336,8 +336,7 @@ impl LogDirs {
             if folder.exists() && !is_listed() {
                 continue;
             }
-            let target = FolderName::with_suffix(topic, partition, Uuid((self.random)()), DELETE);
-            let target = dir.path().join(target);
+            let target = dir.path().join(self.unique_name(topic, partition, DELETE));
             let renamed =
                 rename_if_there(&folder, &target).map_err(|error| self.deletion_failed(dir, &folder, &error))?;
             if renamed {
@@ -355,14 +354,23 @@ impl LogDirs {
     }
 
     fn try_to_doom(&self, hosted: &Hosted, due: Timestamp) -> io::Result<()> {
-        let log = &hosted.log;
-        log.retire();
-        let name = FolderName::with_suffix(log.topic(), log.partition(), Uuid((self.random)()), DELETE);
-        let target = hosted.dir.path().join(name);
-        log.rename_folder(target.clone())?;
+        let target = self.retire_as(hosted, DELETE)?;
         self.table_mut().doomed.push((due, target));
         self.attention.notify_one();
         Ok(())
+    }
+
+    /// Closes a log, gives its folder a unique name with this suffix, and returns the new path.
+    pub(super) fn retire_as(&self, Hosted { log, dir }: &Hosted, suffix: &str) -> io::Result<PathBuf> {
+        log.retire();
+        let target = dir.path().join(self.unique_name(log.topic(), log.partition(), suffix));
+        log.rename_folder(target.clone())?;
+        Ok(target)
+    }
+
+    /// A new name for a folder that is a copy, a deleted log or a stray one.
+    pub(super) fn unique_name(&self, topic: &str, partition: PartitionId, suffix: &str) -> String {
+        FolderName::with_suffix(topic, partition, Uuid((self.random)()), suffix)
     }
 
     /// The folder would block the next log of its name until a start sets it aside, so its dir may have to go offline.

@@ -149,6 +149,11 @@ impl LogDirs {
 
     /// Removes files and folders whose deletion delay has passed.
     pub fn delete_expired(&self, now: Timestamp) -> Vec<FailedDir> {
+        if !self.table().doomed.is_empty() {
+            // Deleted and moved logs must leave this checkpoint soon, because Kafka's cleaner stops for good if two log dirs name
+            // the same partition. Errors are ignored: the disk may be full until these folders are removed.
+            self.write_offsets(CLEANED.1, |dir, offsets| self.write_checkpoint(dir, CLEANED.0, offsets));
+        }
         let due: Vec<_> = {
             let mut table = self.table_mut();
             let doomed = std::mem::take(&mut table.doomed).into_iter();

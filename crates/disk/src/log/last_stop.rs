@@ -21,6 +21,9 @@ use std::time::UNIX_EPOCH;
 
 /// Kafka's marker of a clean shutdown. It contains the broker epoch as JSON.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+const KAFKAS_EPOCH: &str = "\"brokerEpoch\"";
+/// A field that Kafka ignores.
+const OWN_EPOCH: &str = "\"ottlaBrokerEpoch\"";
 /// Its first line identifies the mount and the lock file. The second one tells a copy from the original on any mount. Each
 /// further line is an incarnation id.
 const RUNNING: &str = ".ottla_running";
@@ -133,8 +136,15 @@ pub fn forget_clean(folder: &Path) -> io::Result<()> {
     sync_folder(folder)
 }
 
-pub fn write_clean(folder: &Path, broker_epoch: i64) -> io::Result<()> {
-    let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
+/// Kafka does not know which replicas have lost records, and would let them lead. So with `has_losses` the broker epoch is hidden from
+/// it, and it registers as after a crash.
+pub fn write_clean(folder: &Path, broker_epoch: i64, has_losses: bool) -> io::Result<()> {
+    let epoch = if has_losses {
+        format!("{KAFKAS_EPOCH}:-1,{OWN_EPOCH}:{broker_epoch}")
+    } else {
+        format!("{KAFKAS_EPOCH}:{broker_epoch}")
+    };
+    let text = format!("{{\"version\":0,{epoch}}}");
     replace(&folder.join(CLEAN_SHUTDOWN), text.as_bytes(), true)
 }
 
@@ -171,7 +181,7 @@ fn text_of(path: &Path) -> io::Result<Option<String>> {
 }
 
 fn epoch(text: &str) -> Option<i64> {
-    let (_, rest) = text.split_once("\"brokerEpoch\"")?;
+    let (_, rest) = text.split_once(OWN_EPOCH).or(text.split_once(KAFKAS_EPOCH))?;
     rest.trim_start_matches([':', ' '])
         .split(['}', ',', ' '])
         .next()?
@@ -203,9 +213,12 @@ mod tests {
         }
         forget_clean(folder).unwrap();
         assert!(!read(folder).unwrap().clean);
-        write_clean(folder, -1).unwrap();
+        write_clean(folder, -1, false).unwrap();
         assert_eq!(std::fs::read(&marker).unwrap(), b"{\"version\":0,\"brokerEpoch\":-1}");
         assert_eq!(read(folder).unwrap(), clean(Some(-1)));
+        write_clean(folder, 7, true).unwrap();
+        assert!(std::fs::read_to_string(&marker).unwrap().contains("\"brokerEpoch\":-1"));
+        assert_eq!(read(folder).unwrap(), clean(Some(7)));
     }
 
     #[test]
@@ -288,7 +301,7 @@ mod tests {
         };
         let [registered, killed] = [1, 2].map(|id| Uuid([id; 16]));
         start(registered);
-        write_clean(folder, 7).unwrap();
+        write_clean(folder, 7, false).unwrap();
         std::fs::remove_file(folder.join(LOCK)).unwrap();
         start(killed);
         let is_known = read(folder).unwrap().intact.contains(&registered);

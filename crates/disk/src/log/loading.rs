@@ -579,11 +579,7 @@ impl LogDirs {
     /// Closes a log and renames its folder to `-stray`, which keeps the records for an administrator. `None` if the
     /// rename fails.
     pub(super) fn set_aside(&self, hosted: &Hosted) -> Option<PathBuf> {
-        let log = &hosted.log;
-        log.retire();
-        let name = FolderName::with_suffix(log.topic(), log.partition(), Uuid((self.random)()), STRAY);
-        let target = hosted.dir.path().join(name);
-        log.rename_folder(target.clone()).ok().map(|()| target)
+        self.retire_as(hosted, STRAY).ok()
     }
 
     /// Opens a folder, or renames it to `-stray` if the metadata does not assign it to this broker with this topic id.
@@ -646,7 +642,7 @@ impl LogDirs {
 
     /// Gives a folder a unique name with this suffix, and returns its new path.
     fn rename_folder(&self, found: &FoundFolder, suffix: &str) -> io::Result<PathBuf> {
-        let name = FolderName::with_suffix(&found.topic, found.partition, Uuid((self.random)()), suffix);
+        let name = self.unique_name(&found.topic, found.partition, suffix);
         let target = found.dir.path().join(name);
         crash_point::reached();
         std::fs::rename(found.dir.path().join(&found.name), &target)?;

@@ -28,6 +28,11 @@ pub fn add(
     Ok(lost)
 }
 
+/// Whether any replica is on the list.
+pub fn exist(dir: &Path) -> bool {
+    dir.join(NAME).exists()
+}
+
 fn read(dir: &Path) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
     let bytes = read_small(&dir.join(NAME), MOST_BYTES)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);

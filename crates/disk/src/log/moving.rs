@@ -96,7 +96,7 @@ impl LogDirs {
 
     fn create_copy(&self, log: &Arc<Log>, dir: &Arc<Dir>, now: Timestamp) -> Result<Hosted, Rejection> {
         let (topic, partition) = (log.topic(), log.partition());
-        let name = FolderName::with_suffix(topic, partition, Uuid((self.random)()), FUTURE);
+        let name = self.unique_name(topic, partition, FUTURE);
         let place = self.place(dir, name, (topic, partition), log.topic_id());
         // Read before the copy begins, because the cleaner may compact the log after a part was copied.
         let cleaned_to = log.cleaned_to();
@@ -252,11 +252,6 @@ impl LogDirs {
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         // A full disk may have had no room for the mark.
         flush_names(moving.log.dir.path());
-        // Kafka's cleaner stops for good if two log dirs name the same partition. After an error, the next checkpoint does this.
-        let _ = moving
-            .log
-            .dir
-            .forget_cleaned(&(copy.log.topic().to_string(), copy.log.partition()));
         Ok(())
     }
 }

@@ -6,6 +6,7 @@
 
 use crate::broker::Failure;
 use crate::broker::changes::Changed;
+use crate::chores::failures;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::{Observer, Published};
 use crate::services::Services;
@@ -147,12 +148,9 @@ async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), F
         if let Ok(ended) = timeout(PROGRESS, &mut loaded).await {
             let failed = |error| format!("the logs could not be opened: {error}");
             ended.map_err(failed)?;
-            let dirs = services.partitions.hosting.dirs.dirs();
-            return if dirs.iter().any(|dir| dir.is_online()) {
-                Ok(())
-            } else {
-                Err("all log dirs are offline: nothing is left to serve".into())
-            };
+            let metadata = super::absolute(services.metadata.config().metadata_log_dir());
+            let fatal = failures::reason_to_end(&services.partitions.hosting.dirs, &metadata);
+            return fatal.map_or(Ok(()), |reason| Err(reason.into()));
         }
         let (opened, found) = services.partitions.hosting.dirs.opened();
         warn!("The logs are recovered after a crash: {opened} of {found} are open.");

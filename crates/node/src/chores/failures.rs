@@ -7,7 +7,7 @@ use crate::chores::lifecycle::Lifecycle;
 use ottla_base::system;
 use ottla_base::system::Tasks;
 use ottla_disk::log::{FailedDir, LogDirs};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -27,13 +27,8 @@ pub async fn run(
     let mut telling = Tasks::new();
     while let Some(failed) = failures.recv().await {
         let told = lifecycle.directories_failed(failed.dir.id().as_slice());
-        if !dirs.dirs().iter().any(|dir| dir.is_online()) {
-            error!("all log dirs are offline: nothing is left to serve");
-            system::end(1);
-        }
-        if failed.dir.path() == metadata {
-            // Records that are written to the failed dir could be lost, and with them this node's view of the cluster.
-            error!("the log dir with the metadata is offline: this node ends");
+        if let Some(reason) = reason_to_end(&dirs, &metadata) {
+            error!("{reason}");
             system::end(1);
         }
         let cut_off = cut_off.clone();
@@ -45,4 +40,14 @@ pub async fn run(
             }
         });
     }
+}
+
+/// Why the node cannot go on with the log dirs that are online, if it cannot. `metadata` is the dir with the metadata log.
+pub fn reason_to_end(dirs: &LogDirs, metadata: &Path) -> Option<&'static str> {
+    if !dirs.dirs().iter().any(|dir| dir.is_online()) {
+        return Some("all log dirs are offline: nothing is left to serve");
+    }
+    // Records that are written to the failed dir could be lost, and with them this node's view of the cluster.
+    let is_lost = dirs.dirs().iter().any(|dir| !dir.is_online() && dir.path() == metadata);
+    is_lost.then_some("the log dir with the metadata is offline: this node ends")
 }

@@ -11,7 +11,7 @@ use crate::replication::placements::Placed;
 use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_decisions::metadata::directory;
+use ottla_decisions::metadata::{Image, NO_LEADER, directory};
 use ottla_schema::assign_replicas_to_dirs_request::{
     AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
 };
@@ -65,11 +65,11 @@ pub async fn run(
         // The partitions may have their roles from an image that is not published yet.
         published.wait_for(published.newest().offset).await;
         hosting.follow_losses(&published.image());
-        tell_all(&hosting, &broker_epoch, &*channel, &mut stop).await;
+        tell_all(&hosting, &published, &broker_epoch, &*channel, &mut stop).await;
     }
     // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
     // would be created again in another one.
-    tell_all(&hosting, &broker_epoch, &*channel, &mut stop).await;
+    tell_all(&hosting, &published, &broker_epoch, &*channel, &mut stop).await;
 }
 
 /// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's
@@ -97,6 +97,7 @@ pub async fn tell_before_leading(hosting: &Hosting, broker_epoch: &AtomicI64, ch
 /// Reports all log dirs that the controller does not know yet. If the broker is stopping, the time is limited.
 async fn tell_all(
     hosting: &Hosting,
+    published: &Published,
     broker_epoch: &AtomicI64,
     channel: &dyn ControllerChannel,
     stop: &mut watch::Receiver<bool>,
@@ -111,11 +112,28 @@ async fn tell_all(
             let _ = stop.wait_for(|stopping| *stopping).await;
             sleep(LAST_WORD).await;
         };
+        let telling = async {
+            tell(hosting, broker_epoch, channel, some).await;
+            // Kafka's controller holds the election by the log dirs that it knew before the report, so that takes a second one.
+            let may_lead = without_leader(&published.image(), some);
+            if !may_lead.is_empty() {
+                tell(hosting, broker_epoch, channel, &may_lead).await;
+            }
+        };
         tokio::select! {
-            () = tell(hosting, broker_epoch, channel, some) => hosting.brokers.placements.told(some),
+            () = telling => hosting.brokers.placements.told(some),
             () = stopped => return,
         }
     }
+}
+
+/// The replicas in real log dirs whose partitions have no leader.
+fn without_leader(image: &Image, placed: &[Placed]) -> Vec<Placed> {
+    let may_lead = |replica: &&Placed| {
+        let known = image.partition(replica.topic_id, replica.partition);
+        replica.directory != directory::LOST && known.is_some_and(|known| known.leader == NO_LEADER)
+    };
+    placed.iter().filter(may_lead).copied().collect()
 }
 
 /// Retries until a controller has accepted the report. Otherwise the replicas would have no log dir in the metadata.

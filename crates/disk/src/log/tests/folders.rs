@@ -278,7 +278,8 @@ fn a_deleted_log_is_gone_at_once_and_its_folder_later() {
         ErrorCode::KafkaStorageError
     );
     assert!(!slice.bytes().unwrap().is_empty(), "who reads may finish");
-    let folders = |broker: &Broker| std::fs::read_dir(broker.path("one")).unwrap().count();
+    let entries = |broker: &Broker| std::fs::read_dir(broker.path("one")).unwrap().flatten();
+    let folders = |broker: &Broker| entries(broker).filter(|entry| entry.path().is_dir()).count();
     let before = folders(&broker);
     broker.dirs.delete_expired(NOW + 999);
     assert_eq!(folders(&broker), before);
@@ -1753,18 +1754,25 @@ fn a_segment_that_kafka_has_emptied_is_no_loss() {
 }
 
 #[test]
-fn a_moved_log_leaves_the_cleaner_checkpoint_of_its_old_dir_at_once() {
-    let broker = Broker::start();
-    broker.create(0);
-    broker.fill(0, 20);
-    broker.dirs.get("t", 0).unwrap().set_cleaned_to(Some(10));
-    assert!(broker.dirs.checkpoint_cleaned().is_empty());
-    let noted = || std::fs::read_to_string(broker.path("one").join(checkpoint::CLEANER_OFFSETS)).unwrap();
-    assert!(noted().contains("t 0 10"));
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
-    broker.finish_move();
-    assert!(!noted().contains("t 0"));
+fn a_moved_or_deleted_log_leaves_the_cleaner_checkpoint_before_its_files_are_removed() {
+    for is_moved in [true, false] {
+        let broker = Broker::start();
+        broker.create(0);
+        broker.fill(0, 20);
+        broker.dirs.get("t", 0).unwrap().set_cleaned_to(Some(10));
+        assert!(broker.dirs.checkpoint_cleaned().is_empty());
+        let noted = || std::fs::read_to_string(broker.path("one").join(checkpoint::CLEANER_OFFSETS)).unwrap();
+        assert!(noted().contains("t 0 10"));
+        if is_moved {
+            broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+            broker.copy();
+            broker.finish_move();
+        } else {
+            broker.dirs.delete("t", 0, NOW).unwrap();
+        }
+        assert!(broker.dirs.delete_expired(NOW).is_empty());
+        assert!(broker.dirs.awaits_deletion() && !noted().contains("t 0"));
+    }
 }
 
 #[cfg(target_os = "linux")]
