@@ -8,6 +8,7 @@ mod bearer_nodes;
 mod command_line;
 mod completions;
 mod connections;
+mod consumer;
 mod controller;
 mod coordinator_of_transactions;
 mod damage;

@@ -11,18 +11,28 @@ const NAME: &str = "transactions";
 /// Long enough that only a transaction that stays open fails the test.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+fn record(value: &[u8]) -> Outgoing<'_> {
+    Outgoing {
+        topic: TOPIC,
+        partition: None,
+        timestamp: 1,
+        key: None,
+        value: Some(value),
+        headers: &[],
+        mark: 0,
+    }
+}
+
+fn transactional_producer((host, port): (&str, u16)) -> Producer {
+    let given = [("transactional.id", NAME), ("linger.ms", "60000")];
+    let given = given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let settings = ProducerSettings::new(&format!("{host}:{port}"), &given.collect()).unwrap();
+    Producer::start(settings, Box::new(|_| {}))
+}
+
 async fn send(producer: &Producer, values: &[&[u8]]) {
     for value in values {
-        let record = Outgoing {
-            topic: TOPIC,
-            partition: None,
-            timestamp: 1,
-            key: None,
-            value: Some(value),
-            headers: &[],
-            mark: 0,
-        };
-        producer.send(&record).await.unwrap();
+        producer.send(&record(value)).await.unwrap();
     }
     producer.flush().await;
 }
@@ -51,11 +61,7 @@ async fn a_transaction_is_committed_whole_or_not_at_all() {
     // The limit allows one of the records below, but not three in a batch.
     let small = [("max.message.bytes", "170")];
     assert_eq!(client.create_topic(TOPIC, 1, &small).unwrap(), 0);
-    let (host, port) = broker.address();
-    let given = [("transactional.id", NAME), ("linger.ms", "60000")];
-    let given = given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let settings = ProducerSettings::new(&format!("{host}:{port}"), &given.collect()).unwrap();
-    let producer = Producer::start(settings, Box::new(|_| {}));
+    let producer = transactional_producer(broker.address());
     send(&producer, &[b"first"]).await;
     send(&producer, &[&[b'x'; 60], &[b'y'; 60], &[b'z'; 60]]).await;
     producer.commit().await.unwrap();
@@ -70,4 +76,20 @@ async fn a_transaction_is_committed_whole_or_not_at_all() {
     send(&producer, &[b"later"]).await;
     assert!(producer.commit().await.is_err());
     ends_with(&mut client, 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_is_not_committed_if_one_of_its_records_was_too_large_to_be_sent() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let producer = transactional_producer(broker.address());
+    send(&producer, &[b"first"]).await;
+    assert!(producer.send(&record(&vec![0; 2 << 20])).await.is_err());
+    assert!(producer.commit().await.is_err());
+
+    let mut client = Client::connect(broker.address()).unwrap();
+    transactional::Producer::begin(&mut client, NAME);
+    ends_with(&mut client, 2);
+    let aborted = client.fetch_committed(TOPIC, 0, 0).unwrap().aborted_transactions;
+    assert_eq!(aborted.unwrap_or_default().len(), 1);
 }

@@ -160,8 +160,10 @@ impl<'f> Printing<'f> {
         }
         while self.ended.is_none() {
             let polled = tokio::select! {
-                polled = consumer.poll(Instant::now() + self.patience, self) => Ok(polled),
+                // A share consumer that is interrupted at the start of a poll loses the acknowledgements of the previous one.
+                biased;
                 number = &mut signal => Err(number),
+                polled = consumer.poll(Instant::now() + self.patience, self) => Ok(polled),
             };
             if self.output.flush().is_err() {
                 self.output_is_closed();

@@ -228,9 +228,13 @@ async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str)
     let text = text_of(file).map_err(|ended| failed(format_args!("java.io.IOException: {}", ended.into_text())))?;
     let alone = options.texts("group").len() == 1;
     let mut planned: Option<Offsets> = None;
-    for line in text.lines() {
+    // `--export` ends with an empty line.
+    for line in text.trim_end().lines() {
         let row = Row::parse(line).ok_or_else(|| failed(format_args!("Cannot read '{line}' of {file}")))?;
         if row.group.map_or(alone, |group| group == id) {
+            if row.offset < 0 {
+                return Err(options.usage("Invalid negative offset").into());
+            }
             let partition = TopicPartition::new(row.topic, row.partition);
             planned.get_or_insert_default().insert(partition, row.offset);
         }

@@ -13,12 +13,13 @@ use std::time::Duration;
 /// A client's connection after login and ApiVersions. After an error it must not be used again.
 pub struct Link {
     pub connection: Connection,
+    pub address: Address,
     /// The broker's ApiVersions response.
     serves: Vec<ApiVersion>,
     /// Maximum time without data after a request.
     patience: Duration,
     /// For another login when the first one is about to expire (KIP-368).
-    login: Option<(Login, Address)>,
+    login: Option<Login>,
 }
 
 impl Link {
@@ -42,9 +43,10 @@ impl Link {
         let serves = watch(Step::Greet, address, settings, greeting).await?.api_keys;
         Ok(Link {
             connection,
+            address: address.clone(),
             serves,
             patience: settings.request_patience,
-            login: settings.login.clone().map(|login| (login, address.clone())),
+            login: settings.login.clone(),
         })
     }
 
@@ -68,8 +70,8 @@ impl Link {
     /// Like `ask`, but uses no version above `last`, and leaves the response undecoded.
     pub async fn ask_up_to(&mut self, last: i16, request: &dyn AnyRequest) -> Option<io::Result<AnyAnswer>> {
         let version = self.common(request.key(), (request.versions().0, last))?;
-        if let Some((login, address)) = self.login.as_ref().filter(|_| self.connection.is_stale())
-            && let Err(error) = Box::pin(login.prove(&mut self.connection, &address.host, self.patience)).await
+        if let Some(login) = self.login.as_ref().filter(|_| self.connection.is_stale())
+            && let Err(error) = Box::pin(login.prove(&mut self.connection, &self.address.host, self.patience)).await
         {
             return Some(Err(error));
         }

@@ -60,7 +60,9 @@ pub struct Client {
     active_controller: Option<NodeId>,
     /// The address that was set with `know`.
     known: Option<(NodeId, Address)>,
-    open: Vec<(Address, Link)>,
+    open: Vec<Link>,
+    /// The address that has failed last. It is tried last, because its broker may hang.
+    avoided: Option<Address>,
     /// How often `prefer_another_broker` was called.
     turn: usize,
 }
@@ -74,6 +76,7 @@ impl Client {
             active_controller: None,
             known: None,
             turn: 0,
+            avoided: None,
             open: Vec::new(),
         }
     }
@@ -86,6 +89,7 @@ impl Client {
             active_controller: self.active_controller,
             known: self.known.clone(),
             turn: self.turn,
+            avoided: self.avoided.clone(),
             open: Vec::new(),
         }
     }
@@ -99,6 +103,12 @@ impl Client {
     pub fn prefer_another_broker(&mut self) {
         self.open.clear();
         self.turn += 1;
+    }
+
+    /// Call this if a connection from `link` has failed.
+    pub fn avoid(&mut self, address: &Address) {
+        self.open.retain(|link| link.address != *address);
+        self.avoided = Some(address.clone());
     }
 
     /// Maximum time for a call, including all attempts.
@@ -179,6 +189,7 @@ impl Client {
             if let Ok(answer) = self.ask_at(&address, last, request).await {
                 return read::<Q, A>(answer);
             }
+            self.avoid(&address);
         }
         // Forget the address, because the broker may return with another one.
         self.brokers.retain(|(broker, _)| *broker != leader);
@@ -323,7 +334,8 @@ impl Client {
             choices = all.partition_point(is_named);
         }
         all[..choices].rotate_left(self.turn.checked_rem(choices).unwrap_or(0));
-        all.sort_by_key(|address| !self.open.iter().any(|(open, _)| open == address));
+        let is_open = |address: &Address| self.open.iter().any(|link| link.address == *address);
+        all.sort_by_key(|address| (!is_open(address), self.avoided.as_ref() == Some(address)));
         all
     }
 
@@ -334,10 +346,10 @@ impl Client {
         last: i16,
         request: &dyn AnyRequest,
     ) -> io::Result<Option<AnyAnswer>> {
-        let known = self.open.iter().position(|(other, _)| other == address);
+        let known = self.open.iter().position(|link| link.address == *address);
         // Take the connection out, because it must not be used again after an error.
         let mut link = match known {
-            Some(index) => self.open.swap_remove(index).1,
+            Some(index) => self.open.swap_remove(index),
             None => Link::open(address, &self.settings).await?,
         };
         let asking = async { link.ask_up_to(last, request).await.transpose() };
@@ -345,7 +357,7 @@ impl Client {
             Some(_) => asking.await?,
             None => trouble::watch(Step::FirstRequest, address, &self.settings, asking).await?,
         };
-        self.open.push((address.clone(), link));
+        self.open.push(link);
         Ok(answer)
     }
 

@@ -80,7 +80,8 @@ impl Chunk {
         batches(&self.records).last().map(|batch| batch.header.next_offset())
     }
 
-    /// Passes the records from `position` on to `visit`, until it returns `false`.
+    /// Passes the records from `position` on to `visit`, until it returns `false`. A corrupt batch is an error only if it comes
+    /// first, so that the records before it can be committed.
     pub fn read(
         &mut self,
         mut position: Offset,
@@ -94,21 +95,17 @@ impl Chunk {
             if batch.header.last_offset() < position {
                 continue;
             }
-            epoch = Some(batch.header.leader_epoch);
             if !self.counts(&batch) {
-                position = batch.header.next_offset();
+                (position, epoch) = (batch.header.next_offset(), Some(batch.header.leader_epoch));
                 continue;
             }
-            if !batch.is_intact() {
-                return Err(self.broken(&batch, "Record is corrupt"));
-            }
             let mut goes_on = true;
-            let read = batch.for_each_record(LARGEST_BATCH, |record| {
+            let pass_on = |record: Record<'_>| {
                 // A broker returns whole batches, so the first one may begin before the position.
                 if record.offset < position {
                     return true;
                 }
-                position = record.offset.saturating_add(1);
+                (position, epoch) = (record.offset.saturating_add(1), Some(batch.header.leader_epoch));
                 seen += 1;
                 goes_on = visit(&Arrived {
                     topic: &self.topic,
@@ -119,9 +116,19 @@ impl Chunk {
                     record,
                 });
                 goes_on
-            });
-            read.map_err(|fault| self.broken(&batch, &fault.to_string()))?;
-            if !goes_on {
+            };
+            let fault = if batch.is_intact() {
+                batch
+                    .for_each_record(LARGEST_BATCH, pass_on)
+                    .err()
+                    .map(|fault| fault.to_string())
+            } else {
+                Some("Record is corrupt".to_owned())
+            };
+            if let Some(fault) = fault.as_ref().filter(|_| seen == 0) {
+                return Err(self.broken(&batch, fault));
+            }
+            if !goes_on || fault.is_some() {
                 // Keep this batch, because it may have more records. The position skips those that were read.
                 self.records = records.slice(start..);
                 return Ok(ReadProgress {
@@ -131,7 +138,7 @@ impl Chunk {
                     is_all: false,
                 });
             }
-            position = batch.header.next_offset();
+            (position, epoch) = (batch.header.next_offset(), Some(batch.header.leader_epoch));
         }
         Ok(ReadProgress {
             position,
@@ -232,6 +239,15 @@ mod tests {
             (values.join(" "), position, is_all),
             ("open plain committed".into(), 6, true)
         );
+    }
+
+    #[test]
+    fn the_records_before_a_corrupt_batch_count_as_read() {
+        let mut bytes = [batch(0, -1, &["a"]), batch(1, -1, &["b"])].concat();
+        *bytes.last_mut().unwrap() ^= 1;
+        let mut chunk = Chunk::new(1, ("t".into(), 0), bytes.into(), Vec::new());
+        assert_eq!(read(&mut chunk, 0, 100), (vec!["a".into()], 1, false));
+        assert!(chunk.read(1, &mut |_| true).is_err());
     }
 
     #[test]

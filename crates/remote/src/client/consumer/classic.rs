@@ -234,7 +234,7 @@ async fn beat(
             // Usually REBALANCE_IN_PROGRESS. Joining again handles the other errors, too.
             Some(Ok(code)) if !is_retriable(code) => break,
             // The new coordinator has loaded this member from the log, so the member keeps its partitions.
-            _ => link = find(&mut client, &request.group_id, settings.retry_backoff).await,
+            _ => link = find(&mut client, &link, &request.group_id, settings.retry_backoff).await,
         }
     }
     // The consumer may have been closed.

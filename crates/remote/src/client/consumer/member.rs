@@ -105,8 +105,10 @@ impl Member {
     }
 }
 
-/// Connects to the group's coordinator. Retries until this succeeds.
-pub(super) async fn find(client: &mut Client, group: &str, pause: Duration) -> Link {
+/// Connects to the group's coordinator in place of the `former` one. Retries until this succeeds.
+pub(super) async fn find(client: &mut Client, former: &Link, group: &str, pause: Duration) -> Link {
+    // If that broker hangs, a second request to it would outlast the session.
+    client.avoid(&former.address);
     loop {
         if let Ok(node) = client.find_coordinator("heartbeat", Coordinated::Group(group)).await
             && let Ok(link) = client.link(node, "heartbeat").await

@@ -53,6 +53,9 @@ const NEWS: usize = 1024;
 /// Maximum time for which a closing consumer tries to commit its offsets, as in Kafka.
 const CLOSING: Duration = Duration::from_secs(30);
 
+/// How long an automatic commit may keep the consumer from reading.
+const AUTOMATIC_COMMIT: Duration = Duration::from_secs(2);
+
 /// Where to start reading a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
@@ -271,8 +274,8 @@ impl Consumer {
         }
     }
 
-    /// Passes records to `visit` until it returns `false` or all records of one response are read. Returns the number
-    /// of records, which is 0 if none arrived in time.
+    /// Passes records to `visit` until it returns `false`, `max.poll.records` are reached, or all records of one response are read.
+    /// Returns the number of records, which is 0 if none arrived in time.
     pub async fn poll(
         &mut self,
         until: Instant,
@@ -323,12 +326,18 @@ impl Consumer {
             offset: position,
             read_epoch: partition.read_epoch,
         });
+        // Without this limit, a slow caller would exceed `max.poll.interval.ms` and lose its partitions.
+        let mut left = self.settings.max_poll_records;
+        let mut limited = |arrived: &Arrived<'_>| {
+            left = left.saturating_sub(1);
+            visit(arrived) && left > 0
+        };
         let ReadProgress {
             position,
             epoch,
             seen,
             is_all,
-        } = chunk.read(position, visit)?;
+        } = chunk.read(position, &mut limited)?;
         partition.read_epoch = epoch.unwrap_or(partition.read_epoch);
         partition.position = Some(position);
         if !is_all {
@@ -369,7 +378,10 @@ impl Consumer {
         {
             self.committed = Instant::now();
             // If this commit fails, the next one includes its offsets.
-            let _ = self.commit().await;
+            if timeout(AUTOMATIC_COMMIT, self.commit()).await.is_err() {
+                self.member.iter_mut().for_each(Member::forget_coordinator);
+                self.client.prefer_another_broker();
+            }
         }
         self.ask_for_more();
         Ok(())
@@ -380,7 +392,12 @@ impl Consumer {
         let create = self.settings.create_topics;
         let asked = match &self.subscription {
             Subscription::Pattern(_) => None,
-            Subscription::Topics(topics) => Some(topics.clone()),
+            Subscription::Topics(topics) => {
+                // The group leader watches the topics of the other members, too.
+                let counted = self.counted.iter().flat_map(BTreeMap::keys);
+                let others = counted.filter(|topic| !topics.contains(topic));
+                Some(topics.iter().chain(others).cloned().collect())
+            }
             Subscription::None => {
                 let mut topics: Vec<_> = self
                     .partitions

@@ -34,7 +34,10 @@ impl Consumer {
         self.topics = topics;
         let Some(counted) = &self.counted else { return };
         let has_changed = told.topics.iter().any(|topic| {
-            let name = topic.name.as_ref().filter(|name| self.topics.contains(name));
+            let name = topic
+                .name
+                .as_ref()
+                .filter(|name| self.topics.contains(name) || counted.contains_key(*name));
             name.is_some_and(|name| topic.error_code == 0 && counted.get(name) != Some(&topic.partitions.len()))
         });
         self.must_join |= has_changed;

@@ -248,7 +248,15 @@ impl Heart {
                     }
                 }
                 Some(Ok(answer)) if !is_retriable(ErrorCode::from_code(answer.error_code)) => break,
-                _ => self.link = find(&mut self.client, &self.request.group_id, self.settings.retry_backoff).await,
+                _ => {
+                    self.link = find(
+                        &mut self.client,
+                        &self.link,
+                        &self.request.group_id,
+                        self.settings.retry_backoff,
+                    )
+                    .await
+                }
             }
         }
         // The consumer may have been closed.

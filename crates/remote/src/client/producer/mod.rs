@@ -114,8 +114,16 @@ impl Producer {
     }
 
     /// Adds a record to its batch. As in Kafka's producer, this only waits for the first metadata of a topic, and for
-    /// free memory.
+    /// free memory. After an error, the current transaction cannot be committed.
     pub async fn send(&self, record: &Outgoing<'_>) -> Result<(), Failure> {
+        self.append(record).await.inspect_err(|failure| {
+            if self.shared.settings.transactional_id.is_some() {
+                self.shared.state.lock().spoiled = Some(failure.clone());
+            }
+        })
+    }
+
+    async fn append(&self, record: &Outgoing<'_>) -> Result<(), Failure> {
         let size = record.size();
         let settings = &self.shared.settings;
         if size > settings.max_request_size {

@@ -31,7 +31,7 @@ impl Producer {
         {
             // If no partition was added, the coordinator knows no transaction, and there may be no producer id either.
             let mut state = self.shared.state.lock();
-            state.is_ending = state.queues.iter().any(|queue| queue.is_enlisted);
+            state.is_ending = state.spoiled.is_none() && state.queues.iter().any(|queue| queue.is_enlisted);
         }
         loop {
             let changed = self.shared.changed.notified();

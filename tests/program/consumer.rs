@@ -1,0 +1,76 @@
+//! Tests our own consumer.
+
+use crate::support::{Broker, Start, TestFolder, tool};
+use ottla_base::system::Instant;
+use ottla_remote::client::consumer::Consumer;
+use ottla_remote::client::consumer::settings::ConsumerSettings;
+use std::time::Duration;
+
+/// Long enough that only records that never arrive fail a test.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn broker(folder: &TestFolder) -> Broker {
+    let start = Start::on(folder.path()).set("offsets.topic.num.partitions", "1");
+    start.set("group.initial.rebalance.delay.ms", "0").start()
+}
+
+/// A member of the group `g` that reads this topic from its beginning.
+fn member(broker: &Broker, topic: &str) -> Consumer {
+    let given = [
+        ("group.id", "g"),
+        ("auto.offset.reset", "earliest"),
+        ("metadata.max.age.ms", "100"),
+        ("heartbeat.interval.ms", "100"),
+        ("max.poll.records", "3"),
+    ];
+    let given = given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let settings = ConsumerSettings::new(&format!("127.0.0.1:{}", broker.port), &given.collect());
+    let mut consumer = Consumer::new(settings.unwrap());
+    consumer.subscribe(&[topic]).unwrap();
+    consumer
+}
+
+/// The partitions and offsets of the records of one poll.
+async fn poll(consumer: &mut Consumer) -> Vec<(i32, i64)> {
+    let mut found = Vec::new();
+    let polled = consumer
+        .poll(Instant::now() + PATIENCE, &mut |arrived| {
+            found.push((arrived.partition, arrived.record.offset));
+            true
+        })
+        .await;
+    polled.unwrap();
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_poll_ends_after_max_poll_records() {
+    let folder = TestFolder::make();
+    let broker = broker(&folder);
+    tool::feed(broker.port, "console-producer --topic t", "a\nb\nc\nd\n");
+    let mut consumer = member(&broker, "t");
+    assert_eq!(poll(&mut consumer).await, [(0, 0), (0, 1), (0, 2)]);
+    assert_eq!(poll(&mut consumer).await, [(0, 3)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_group_leader_notices_new_partitions_of_another_members_topic() {
+    let folder = TestFolder::make();
+    let broker = broker(&folder);
+    for topic in ["own", "other"] {
+        tool::feed(broker.port, &format!("console-producer --topic {topic}"), "a\n");
+    }
+    let (mut leader, mut other) = (member(&broker, "own"), member(&broker, "other"));
+    assert_eq!(poll(&mut leader).await, [(0, 0)]);
+    let reading = async {
+        assert_eq!(poll(&mut other).await, [(0, 0)]);
+        tool::ask(broker.port, "topics --alter --topic other --partitions 2");
+        let in_new_partition = "console-producer --topic other --reader-property parse.key=true";
+        tool::feed(broker.port, in_new_partition, "d\tb\n");
+        poll(&mut other).await
+    };
+    tokio::select! {
+        read = reading => assert_eq!(read, [(1, 0)]),
+        read = poll(&mut leader) => panic!("the new partition was not assigned: {read:?}"),
+    }
+}
