@@ -25,7 +25,11 @@ const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorize
 /// and the broker becomes a cluster of its own.
 pub fn convert_to_kraft(given: &mut Properties) -> Option<String> {
     let had_zookeeper = uses_zookeeper(given);
-    if had_zookeeper && !opens_for_controllers(given) {
+    // A broker of a KRaft cluster has no listener for controllers either. Kafka ignores a ZooKeeper key that is left in its file.
+    let is_only_broker = given
+        .get("process.roles")
+        .is_some_and(|roles| !roles.contains("controller"));
+    if had_zookeeper && !is_only_broker && !opens_for_controllers(given) {
         // This is a KRaft configuration file, started with options for ZooKeeper. The options win, so drop the file's
         // roles and controllers.
         given.retain(|name, _| name != "process.roles" && !name.starts_with("controller."));
@@ -103,6 +107,10 @@ mod tests {
     fn settings_from_the_time_of_zookeeper_are_converted() {
         for (given, renewed) in [
             ("log.dirs=/d process.roles=broker", "log.dirs=/d process.roles=broker"),
+            (
+                "log.dir=/d process.roles=broker controller.quorum.voters=1@h:2 zookeeper.connect=z:2181",
+                "controller.quorum.voters=1@h:2 log.dir=/d process.roles=broker",
+            ),
             ("log.dir=/d", "listeners=PLAINTEXT://:9092 log.dir=/d"),
             ("broker.id=-1", "listeners=PLAINTEXT://:9092 log.dirs=/tmp/kafka-logs"),
             (

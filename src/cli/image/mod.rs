@@ -20,9 +20,9 @@ use crate::containers::{Environment, bitnami, confluent};
 use crate::tools::Tool;
 use ottla_base::config::Properties;
 use std::ffi::OsString;
-use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
+use std::{fs, io};
 
 /// Runs the image's command whose name this program was started under, or `ottla image …`. Returns `None` for any other
 /// command line.
@@ -35,7 +35,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
     let name = Path::new(program).file_name()?.to_str()?;
     let done = match name.strip_suffix(".sh").unwrap_or(name) {
         "kafka-server-start" => server::start(rest),
-        "kafka-server-stop" => server::stop(),
+        "kafka-server-stop" => server::stop(rest),
         "kafka" => server::start_native(rest),
         "kafka.Kafka" => wrapper::run(rest),
         "kafka-storage" => return Some(Action::Done(storage::run(rest))),
@@ -109,6 +109,16 @@ fn environment() -> Environment {
 /// missing.
 fn secret(path: &str) -> Option<Vec<u8>> {
     fs::read(path).ok()
+}
+
+/// Reads a configuration file; `None` if there is none. Without one that cannot be read, the broker would run with other settings,
+/// such as a shorter retention.
+fn read_if_there(path: &Path) -> Result<Option<String>, String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    }
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {

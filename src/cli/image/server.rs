@@ -104,8 +104,12 @@ fn in_background(words: &[&String]) -> Result<Action, String> {
     Ok(Action::Done(ExitCode::SUCCESS))
 }
 
-/// Asks every broker on this machine to stop, as Kafka's script does.
-pub fn stop() -> Result<Action, String> {
+/// Asks the nodes on this machine to stop, as Kafka's script does: all of them, or those that `--node-id=` or else `--process-role=` names.
+pub fn stop(words: &[String]) -> Result<Action, String> {
+    let option = |prefix: &str| words.iter().find_map(|word| word.strip_prefix(prefix));
+    let by_id = option("--node-id=").map(|id| ("node.id", id));
+    let wanted = by_id.or(option("--process-role=").map(|role| ("process.roles", role)));
+    let is_wanted = |process: &Path| wanted.is_none_or(|(key, value)| has_in_file(process, key, value));
     let processes = fs::read_dir("/proc").map_err(|error| format!("cannot look for brokers: {error}"))?;
     let mut asked = false;
     for process in processes.flatten() {
@@ -114,7 +118,7 @@ pub fn stop() -> Result<Action, String> {
             .to_str()
             .and_then(|name| name.parse().ok())
             .and_then(Pid::from_raw);
-        if let Some(id) = id.filter(|_| is_broker(&process.path())) {
+        if let Some(id) = id.filter(|_| is_broker(&process.path()) && is_wanted(&process.path())) {
             asked |= kill_process(id, Signal::TERM).is_ok();
         }
     }
@@ -125,13 +129,31 @@ pub fn stop() -> Result<Action, String> {
     }
 }
 
+/// The words with which a process was started. `process` is its folder in `/proc`.
+fn command_line(process: &Path) -> Vec<String> {
+    let command = fs::read(process.join("cmdline")).unwrap_or_default();
+    let words = command.split(|byte| *byte == 0);
+    words.map(|word| String::from_utf8_lossy(word).into_owned()).collect()
+}
+
+/// Whether the configuration file on the command line of a process has this value.
+fn has_in_file(process: &Path, key: &str, value: &str) -> bool {
+    let mut paths = command_line(process)
+        .into_iter()
+        .skip(1)
+        .map(|word| process.join("cwd").join(word));
+    let given = paths
+        .find(|path| path.is_file())
+        .and_then(|file| start::read(&file).ok());
+    given.is_some_and(|given| given.get(key).is_some_and(|found| found.trim() == value))
+}
+
 /// Whether a process, given by its folder in `/proc`, was started under the name of one of Kafka's start commands. A
 /// broker started as `ottla` does not count.
 fn is_broker(process: &Path) -> bool {
-    let command = fs::read(process.join("cmdline")).unwrap_or_default();
-    let mut words = command.split(|byte| *byte == 0).map(String::from_utf8_lossy);
+    let mut words = command_line(process).into_iter();
     let program = words.next().unwrap_or_default();
-    let name = Path::new(&*program)
+    let name = Path::new(&program)
         .file_name()
         .and_then(|name| name.to_str())
         .unwrap_or_default();

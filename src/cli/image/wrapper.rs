@@ -3,12 +3,11 @@
 //!
 //! The scripts in `image/tree/etc/kafka/docker/` call them in this order: `check`, `setup`, `start`.
 
-use crate::cli::image::{environment, secret, server, write};
+use crate::cli::image::{environment, read_if_there, secret, server, write};
 use crate::cli::{Action, start, storage};
 use crate::containers::apache;
 use ottla_base::config::properties;
 use ottla_node::broker::startup_lines::StartupLines;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -52,9 +51,9 @@ pub fn run(words: &[String]) -> Result<Action, String> {
 fn setup(usual: &Path, mounted: &Path, out: &Path) -> Result<Action, String> {
     let mut environment = environment();
     apache::complete(&mut environment, &secret)?;
-    let read = |folder: &Path| fs::read_to_string(folder.join(FILE)).ok();
-    let usual = read(usual).unwrap_or_default();
-    let text = apache::server_properties(&environment, read(mounted).as_deref(), &usual);
+    let read = |folder: &Path| read_if_there(&folder.join(FILE));
+    let usual = read(usual)?.unwrap_or_default();
+    let text = apache::server_properties(&environment, read(mounted)?.as_deref(), &usual);
     let file = out.join(FILE);
     write(&file, &text).map_err(|line| format!("error while preparing configs: {line}"))?;
     let has_roles = properties::parse(&text).is_ok_and(|given| given.contains_key("process.roles"));

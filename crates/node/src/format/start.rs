@@ -36,6 +36,7 @@ pub fn prepare_with(
     folders.dedup();
     let found = folders::look(folders.iter());
     found.verify(None, Some(config.node_id))?;
+    check_not_from_zookeeper(config, &found)?;
     let done = if found.empty.is_empty() {
         None
     } else if found.formatted.is_empty() && found.broken.is_empty() {
@@ -46,6 +47,20 @@ pub fn prepare_with(
     add_missing_ids(&found, world);
     remember_dirs(config, &folders);
     Ok(done)
+}
+
+/// Fails if Kafka has used a log dir without a metadata log. Once its `meta.properties` is written again, Kafka with ZooKeeper refuses it.
+fn check_not_from_zookeeper(config: &BrokerConfig, found: &FolderContents) -> Result<(), FormatError> {
+    let has_metadata_log = Path::new(config.metadata_log_dir())
+        .join(folders::METADATA_LOG)
+        .exists();
+    let mut without_id = found.formatted.iter().filter(|(_, old)| old.directory_id.is_none());
+    match without_id.find(|(folder, _)| !has_metadata_log && checkpoint::are_from_kafka(Path::new(folder))) {
+        Some((folder, _)) => Err(FormatError(format!(
+            "{folder} was used by Kafka, but there is no metadata log. A cluster with ZooKeeper must be migrated to KRaft first"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Kafka before 3.7 has written no directory ids, and a broker cannot register without one.
@@ -105,14 +120,35 @@ fn format_all(
 
 /// Whether the node is to join the controller at its bootstrap address. Without auto join, that address may be its own.
 fn joins(config: &BrokerConfig) -> bool {
+    let controllers = config.advertised_controller_listeners();
+    let ports = Vec::from_iter(
+        controllers
+            .iter()
+            .chain(config.controller_listeners())
+            .map(|own| own.port),
+    );
+    let is_other_port = |port| !config.implicit && !ports.contains(&port);
     let mut servers = config.bootstrap_servers.iter();
-    servers.any(|server| config.controller_quorum_auto_join() || is_other_machine(&server.host))
+    servers.any(|server| {
+        config.controller_quorum_auto_join() || is_other_port(server.port) || is_other_machine(config, &server.host)
+    })
 }
 
-/// Whether the host has an address to which no socket can be bound here. A name that cannot be resolved may be this machine's.
-fn is_other_machine(host: &str) -> bool {
+/// Whether the host has an address to which no socket can be bound here. A name that cannot be resolved counts as this machine's only
+/// if a listener has it.
+fn is_other_machine(config: &BrokerConfig, host: &str) -> bool {
+    let Ok(mut addresses) = (host, 0).to_socket_addrs() else {
+        let advertised = [
+            config.advertised_controller_listeners(),
+            config.advertised_broker_listeners(),
+        ]
+        .concat();
+        return !advertised
+            .iter()
+            .chain(&config.listeners)
+            .any(|own| own.host.as_deref() == Some(host));
+    };
     let is_foreign = |error: io::Error| error.kind() == io::ErrorKind::AddrNotAvailable;
-    let mut addresses = (host, 0).to_socket_addrs().into_iter().flatten();
     addresses.any(|address| !address.ip().is_loopback() && UdpSocket::bind(address).is_err_and(is_foreign))
 }
 
@@ -276,6 +312,38 @@ mod tests {
             let done = run(&[("controller.quorum.bootstrap.servers", server)], &[folder.path()]);
             assert_eq!(done.is_ok(), formats, "{server}: {done:?}");
         }
+    }
+
+    #[test]
+    fn a_node_begins_a_cluster_only_if_its_bootstrap_server_has_its_own_name_and_port() {
+        for (server, formats) in [
+            ("own.invalid:9093", true),
+            ("other.invalid:9093", false),
+            ("localhost:9095", false),
+        ] {
+            let folder = Scratch::make().unwrap();
+            let lines = [
+                ("process.roles", "broker,controller"),
+                ("node.id", "2"),
+                ("listeners", "PLAINTEXT://own.invalid:9092,C://:9093"),
+                ("controller.listener.names", "C"),
+                ("controller.quorum.bootstrap.servers", server),
+            ];
+            assert_eq!(run(&lines, &[folder.path()]).is_ok(), formats, "{server}");
+        }
+    }
+
+    #[test]
+    fn a_log_dir_of_kafka_with_zookeeper_is_refused_and_not_changed() {
+        let folder = Scratch::make().unwrap();
+        let (file, text) = (
+            folder.path().join("meta.properties"),
+            "version=0\ncluster.id=c\nbroker.id=1\n",
+        );
+        fs::write(&file, text).unwrap();
+        fs::write(folder.path().join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
+        assert!(run(&[], &[folder.path()]).is_err_and(|line| line.contains("ZooKeeper")));
+        assert_eq!(fs::read_to_string(file).unwrap(), text);
     }
 
     #[test]

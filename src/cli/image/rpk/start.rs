@@ -5,7 +5,7 @@
 
 use crate::cli::image::administration::Cluster;
 use crate::cli::image::rpk::FILE;
-use crate::cli::image::{port, server};
+use crate::cli::image::{port, read_if_there, server};
 use crate::cli::{Action, start};
 use crate::containers::redpanda;
 use ottla_base::config::Properties;
@@ -14,7 +14,6 @@ use ottla_base::system::Instant;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::format;
 use ottla_node::format::{World, scram};
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ const PORTS: [&str; 3] = ["9644", "8081", "8082"];
 /// Opens the ports of Redpanda's other services, creates the first user if one is wanted, and returns the broker to
 /// start.
 pub fn start(options: &[String]) -> Result<Action, String> {
-    let files = files(redpanda::names_listeners(options));
+    let files = files(redpanda::names_listeners(options))?;
     let mut given = redpanda::configure(options, &files, &password()?);
     redpanda::read_files(&mut given, port::read)?;
     let cluster = Cluster {
@@ -49,9 +48,9 @@ pub fn start(options: &[String]) -> Result<Action, String> {
 }
 
 /// Returns the text of both configuration files: first that of the node, then that of the cluster.
-fn files(is_complete: bool) -> String {
-    let node = file(is_complete);
-    node + "\n" + &fs::read_to_string(EARLIER).unwrap_or_default()
+fn files(is_complete: bool) -> Result<String, String> {
+    let node = file(is_complete)?;
+    Ok(node + "\n" + &read_if_there(Path::new(EARLIER))?.unwrap_or_default())
 }
 
 /// Creates the first user, but only if this node starts a new cluster.
@@ -75,12 +74,13 @@ fn password() -> Result<String, String> {
 
 /// Reads the node's configuration file. If a test module has yet to copy it, waits for it first. `is_complete` means
 /// that the options name the listeners, so there is no need to wait.
-fn file(is_complete: bool) -> String {
+fn file(is_complete: bool) -> Result<String, String> {
     let until = Instant::now() + PATIENCE;
     let is_expected = !is_complete && Path::new(EARLIER).exists();
     loop {
-        let text = fs::read_to_string(FILE).unwrap_or_default();
-        if !is_expected || !text.is_empty() || Instant::now() >= until {
+        // A file that is just being copied may not have its permissions yet.
+        let text = read_if_there(Path::new(FILE)).map(Option::unwrap_or_default);
+        if !is_expected || text.as_ref().is_ok_and(|text| !text.is_empty()) || Instant::now() >= until {
             return text;
         }
         system::pause(Duration::from_millis(10));
