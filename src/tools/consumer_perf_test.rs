@@ -47,11 +47,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
             "{times}, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
         ));
     }
-    let mut consumer = Consumer::new(ConsumerSettings {
-        // A poll that ends within a batch has to decompress it again.
-        max_poll_records: usize::MAX,
-        ..settings(&options)?
-    });
+    let mut consumer = Consumer::new(settings(&options)?);
     let subscribed = match (options.text("topic")?, options.text("include")?) {
         (Some(topic), _) => consumer.subscribe(&[topic]),
         (None, include) => {

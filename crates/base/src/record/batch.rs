@@ -47,10 +47,19 @@ impl<'a> Batch<'a> {
     }
 
     /// Calls `visit` for each record until it returns `false`. Decompresses at most `limit` bytes.
-    pub fn for_each_record(&self, limit: usize, mut visit: impl FnMut(Record<'_>) -> bool) -> Result<(), RecordFault> {
-        let plain = self.plain_body(limit)?;
-        let mut rest: &[u8] = &plain;
-        for _ in 0..self.header.count {
+    pub fn for_each_record(&self, limit: usize, visit: impl FnMut(Record<'_>) -> bool) -> Result<(), RecordFault> {
+        self.continue_records(&self.plain_body(limit)?, &mut RecordCursor::default(), visit)
+    }
+
+    /// Like `for_each_record`, from where an earlier call has stopped. `plain` is the result of `plain_body`.
+    pub fn continue_records(
+        &self,
+        plain: &[u8],
+        cursor: &mut RecordCursor,
+        mut visit: impl FnMut(Record<'_>) -> bool,
+    ) -> Result<(), RecordFault> {
+        let mut rest = plain.get(cursor.bytes..).unwrap_or_default();
+        for index in cursor.records..self.header.count {
             if rest.is_empty() {
                 return Err(RecordFault::TooFew);
             }
@@ -60,6 +69,7 @@ impl<'a> Batch<'a> {
                 record.timestamp = self.header.max_timestamp;
             }
             if !visit(record) {
+                (cursor.records, cursor.bytes) = (index + 1, plain.len() - rest.len());
                 return Ok(());
             }
         }
@@ -69,6 +79,13 @@ impl<'a> Batch<'a> {
             Err(RecordFault::TooMany)
         }
     }
+}
+
+/// How much of a batch was read.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RecordCursor {
+    records: i32,
+    bytes: usize,
 }
 
 /// Iterates over the complete batches at the beginning of `bytes`. `rest` returns the bytes after them.

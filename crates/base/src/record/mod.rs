@@ -16,7 +16,7 @@ pub mod seen;
 pub mod validate;
 pub(crate) mod varint;
 
-pub use batch::{Batch, batches};
+pub use batch::{Batch, RecordCursor, batches};
 pub use build::{BatchBuilder, BatchSpec};
 pub use compress::Codec;
 pub use header::BatchHeader;

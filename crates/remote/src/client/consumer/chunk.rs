@@ -8,9 +8,10 @@ use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::record::control::EndMarker;
-use ottla_base::record::{Batch, Record, batches};
+use ottla_base::record::{Batch, Record, RecordCursor, batches};
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, ProducerId};
 use ottla_schema::fetch_response::AbortedTransaction;
+use std::borrow::Cow;
 
 /// Maximum decompressed size of a batch. It is the largest that a broker accepts.
 const LARGEST_BATCH: usize = 2 << 30;
@@ -37,10 +38,20 @@ pub struct Chunk {
     /// Starts with the batch that is being read. It may begin before the consumer's position, and end with an
     /// incomplete batch.
     records: Bytes,
+    /// Set if the first batch was read in part.
+    begun: Option<BegunBatch>,
     /// Aborted transactions by first offset, in descending order, so that the next one is at the end.
     aborted: Vec<AbortedTransaction>,
     /// Producers whose current transaction was aborted. Their records are skipped.
     aborting: Vec<ProducerId>,
+}
+
+/// What is needed to go on within a batch without checking and decompressing it again.
+struct BegunBatch {
+    plain: Vec<u8>,
+    cursor: RecordCursor,
+    /// The offset after the last record that was passed on. A caller that wants that record again cannot use the cursor.
+    position: Offset,
 }
 
 /// How far `Chunk::read` has come.
@@ -70,6 +81,7 @@ impl Chunk {
             topic,
             partition,
             records,
+            begun: None,
             aborted,
             aborting: Vec::new(),
         }
@@ -81,7 +93,7 @@ impl Chunk {
     }
 
     /// Passes the records from `position` on to `visit`, until it returns `false`. A corrupt batch is an error only if it comes
-    /// first, so that the records before it can be committed.
+    /// first, so that the records before it can be committed. Otherwise the call ends there, and `is_all` is not set.
     pub fn read(
         &mut self,
         mut position: Offset,
@@ -92,6 +104,7 @@ impl Chunk {
         for batch in batches(&records) {
             let start = at;
             at += batch.size();
+            let begun = self.begun.take().filter(|begun| begun.position <= position);
             if batch.header.last_offset() < position {
                 continue;
             }
@@ -117,18 +130,16 @@ impl Chunk {
                 });
                 goes_on
             };
-            let fault = if batch.is_intact() {
-                batch
-                    .for_each_record(LARGEST_BATCH, pass_on)
-                    .err()
-                    .map(|fault| fault.to_string())
-            } else {
-                Some("Record is corrupt".to_owned())
-            };
-            if let Some(fault) = fault.as_ref().filter(|_| seen == 0) {
+            let read = read_batch(&batch, begun, pass_on);
+            if let Some(fault) = read.as_ref().err().filter(|_| seen == 0) {
                 return Err(self.broken(&batch, fault));
             }
-            if !goes_on || fault.is_some() {
+            if !goes_on || read.is_err() {
+                self.begun = read.ok().map(|(plain, cursor)| BegunBatch {
+                    plain: plain.into_owned(),
+                    cursor,
+                    position,
+                });
                 // Keep this batch, because it may have more records. The position skips those that were read.
                 self.records = records.slice(start..);
                 return Ok(ReadProgress {
@@ -176,13 +187,31 @@ impl Chunk {
     }
 }
 
+/// Passes the records of a batch to `visit` until it returns `false`. Returns what a later call needs to go on from there.
+fn read_batch<'a>(
+    batch: &Batch<'a>,
+    begun: Option<BegunBatch>,
+    visit: impl FnMut(Record<'_>) -> bool,
+) -> Result<(Cow<'a, [u8]>, RecordCursor), String> {
+    let (plain, mut cursor) = match begun {
+        Some(BegunBatch { plain, cursor, .. }) => (Cow::Owned(plain), cursor),
+        None if !batch.is_intact() => return Err("Record is corrupt".into()),
+        None => {
+            let plain = batch.plain_body(LARGEST_BATCH).map_err(|fault| fault.to_string())?;
+            (plain, RecordCursor::default())
+        }
+    };
+    let read = batch.continue_records(&plain, &mut cursor, visit);
+    read.map(|()| (plain, cursor)).map_err(|fault| fault.to_string())
+}
+
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use ottla_base::record::compress::Compression;
     use ottla_base::record::{BatchBuilder, BatchSpec};
 
-    fn batch(base_offset: Offset, producer_id: ProducerId, values: &[&str]) -> Bytes {
+    pub fn batch(base_offset: Offset, producer_id: ProducerId, values: &[&str]) -> Bytes {
         let mut builder = BatchBuilder::new(BatchSpec {
             base_offset,
             producer_id,

@@ -55,10 +55,11 @@ pub struct Joined {
     pub counted: Option<BTreeMap<CompactString, usize>>,
 }
 
-/// Returns the number of partitions of each topic. Topics that have an error, such as unknown ones, are left out.
+/// Returns the number of partitions of each topic. Unknown topics have none, and those with another error are left out.
 pub async fn count(client: &mut Client, topics: Vec<CompactString>) -> Result<BTreeMap<CompactString, usize>, Failure> {
     let told = client.metadata("metadata", Some(topics), false).await?;
-    let topics = told.topics.into_iter().filter(|topic| topic.error_code == 0);
+    let counts = |code: i16| code == 0 || code == ErrorCode::UnknownTopicOrPartition.code();
+    let topics = told.topics.into_iter().filter(|topic| counts(topic.error_code));
     Ok(topics
         .map(|topic| (topic.name.unwrap_or_default(), topic.partitions.len()))
         .collect())

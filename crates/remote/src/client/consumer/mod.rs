@@ -4,8 +4,8 @@
 //! `member.rs` manages the group membership, `rebalance.rs` handles rebalances, `fetcher.rs` fetches records from a
 //! broker, and `chunk.rs` reads them. `share.rs` is a separate consumer for share groups.
 //!
-//! Begin with `Consumer::poll`. Metadata, rebalances and automatic commits all happen within that call. Only fetches
-//! and heartbeats run in background tasks, which report through `News`.
+//! Begin with `Consumer::poll`. Metadata updates and rebalances happen within that call. Fetches and heartbeats run in
+//! background tasks, which report through `News`. Automatic commits run in the background, too.
 
 pub mod chunk;
 mod classic;
@@ -26,7 +26,7 @@ use crate::client::consumer::settings::{ConsumerSettings, Reset};
 use crate::client::failure::Failure;
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
-use ottla_base::system::Instant;
+use ottla_base::system::{Instant, Tasks};
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use ottla_schema::fetch_response::PartitionData;
 use ottla_schema::metadata_response::MetadataResponse;
@@ -52,9 +52,6 @@ const NEWS: usize = 1024;
 
 /// Maximum time for which a closing consumer tries to commit its offsets, as in Kafka.
 const CLOSING: Duration = Duration::from_secs(30);
-
-/// How long an automatic commit may keep the consumer from reading.
-const AUTOMATIC_COMMIT: Duration = Duration::from_secs(2);
 
 /// Where to start reading a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +151,8 @@ pub struct Consumer {
     pub time_to_prepare: Duration,
     /// Time of the last automatic commit, whether or not it succeeded.
     committed: Instant,
+    /// The automatic commit that is under way. It returns its client, so that the next one can use the same connections.
+    committing: Tasks<Client>,
     /// Where the records of the latest `poll` began.
     polled_from: Option<Position>,
     /// Rebalance events that the caller has not read yet, with their times.
@@ -182,6 +181,7 @@ impl Consumer {
             time_to_check: Duration::from_secs(1),
             time_to_prepare: Duration::ZERO,
             committed: Instant::now(),
+            committing: Tasks::new(),
             polled_from: None,
             changes: Vec::new(),
             settings,
@@ -377,11 +377,7 @@ impl Consumer {
             .is_some_and(|interval| self.committed.elapsed() > interval)
         {
             self.committed = Instant::now();
-            // If this commit fails, the next one includes its offsets.
-            if timeout(AUTOMATIC_COMMIT, self.commit()).await.is_err() {
-                self.member.iter_mut().for_each(Member::forget_coordinator);
-                self.client.prefer_another_broker();
-            }
+            self.commit_in_background();
         }
         self.ask_for_more();
         Ok(())

@@ -6,7 +6,7 @@
 use crate::client::consumer::Position;
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Start};
-use crate::client::coordinators::is_retriable;
+use crate::client::coordinators::{Coordinated, is_retriable};
 use crate::client::failure::Failure;
 use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
@@ -228,16 +228,49 @@ impl Consumer {
     /// Commits the current positions for the group, and returns them.
     /// There is only one attempt. A consumer that has not subscribed commits nothing.
     pub async fn commit(&mut self) -> Result<Vec<Position>, Failure> {
+        // An automatic commit that arrived later would set the offsets back.
+        self.committing.join_next().await;
         let positions: Vec<_> = self.positions().collect();
-        let (Some(group), Some(member)) = (self.settings.group.clone(), self.member.as_mut()) else {
+        let (Some(request), Some(member)) = (self.commit_request(&positions), self.member.as_mut()) else {
             return Ok(positions);
         };
-        if positions.is_empty() {
-            return Ok(positions);
+        let node = member.coordinator(&mut self.client).await?;
+        let answer = self.client.ask_leader(NEWEST, "offsetCommit", node, &request);
+        let answer: OffsetCommitResponse = answer.await.inspect_err(|_| member.forget_coordinator())?;
+        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            if !self.is_served(partition.error_code)? {
+                let code = ErrorCode::from_code(partition.error_code);
+                return Err(Failure::new(code, code.text()));
+            }
         }
+        Ok(positions)
+    }
+
+    /// Begins a commit, unless one is under way. The consumer goes on reading meanwhile, even if the coordinator hangs.
+    pub(super) fn commit_in_background(&mut self) {
+        let ended = self.committing.try_join_next().and_then(Result::ok);
+        let request = self.commit_request(&Vec::from_iter(self.positions()));
+        let Some(request) = request.filter(|_| self.committing.is_empty()) else {
+            return;
+        };
+        let mut client = ended.unwrap_or_else(|| self.client.another());
+        self.committing.spawn(async move {
+            // If this commit fails, the next one includes its offsets.
+            let group = Coordinated::Group(&request.group_id);
+            if let Ok(node) = client.find_coordinator("findCoordinator", group).await {
+                let _: Result<OffsetCommitResponse, _> =
+                    client.ask_leader(NEWEST, "offsetCommit", node, &request).await;
+            }
+            client
+        });
+    }
+
+    /// `None` if there is nothing to commit, or no group.
+    fn commit_request(&self, positions: &[Position]) -> Option<OffsetCommitRequest> {
+        let member = self.member.as_ref().filter(|_| !positions.is_empty())?;
         let (generation, member_id) = member.generation();
         let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for position in &positions {
+        for position in positions {
             let partition = OffsetCommitRequestPartition {
                 partition_index: position.partition,
                 committed_offset: position.offset,
@@ -253,23 +286,13 @@ impl Consumer {
                 }),
             }
         }
-        let request = OffsetCommitRequest {
-            group_id: group.into(),
+        Some(OffsetCommitRequest {
+            group_id: member.group.clone(),
             generation_id_or_member_epoch: generation,
             member_id,
             group_instance_id: self.settings.instance.as_deref().map(CompactString::from),
             topics,
             ..OffsetCommitRequest::default()
-        };
-        let node = member.coordinator(&mut self.client).await?;
-        let answer = self.client.ask_leader(NEWEST, "offsetCommit", node, &request);
-        let answer: OffsetCommitResponse = answer.await.inspect_err(|_| member.forget_coordinator())?;
-        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-            if !self.is_served(partition.error_code)? {
-                let code = ErrorCode::from_code(partition.error_code);
-                return Err(Failure::new(code, code.text()));
-            }
-        }
-        Ok(positions)
+        })
     }
 }

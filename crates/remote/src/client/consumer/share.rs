@@ -343,21 +343,27 @@ fn read(
     );
     for acquired in data.acquired_records {
         let (mut next, end) = (acquired.first_offset, acquired.last_offset.saturating_add(1));
-        chunk.read(next, &mut |arrived| {
-            let offset = arrived.record.offset;
-            if offset >= end {
-                return false;
-            }
-            let (outcome, more) = visit(&Arrived {
-                delivery_count: Some(acquired.delivery_count),
-                record: arrived.record.clone(),
-                ..*arrived
-            });
-            note(outcomes, next..offset, GAP);
-            note(outcomes, offset..offset + 1, outcome as i8);
-            (next, goes_on) = (offset + 1, more);
-            more
-        })?;
+        // A read also ends before a corrupt batch, whose records are no gap. The next read then fails.
+        let mut is_done = false;
+        while goes_on && !is_done && next < end {
+            let progress = chunk.read(next, &mut |arrived| {
+                let offset = arrived.record.offset;
+                if offset >= end {
+                    is_done = true;
+                    return false;
+                }
+                let (outcome, more) = visit(&Arrived {
+                    delivery_count: Some(acquired.delivery_count),
+                    record: arrived.record.clone(),
+                    ..*arrived
+                });
+                note(outcomes, next..offset, GAP);
+                note(outcomes, offset..offset + 1, outcome as i8);
+                (next, goes_on) = (offset + 1, more);
+                more
+            })?;
+            is_done |= progress.is_all;
+        }
         if !goes_on {
             return Ok(false);
         }
@@ -390,5 +396,45 @@ fn fail_if_lasting(code: i16) -> Result<(), Failure> {
         | ErrorCode::InvalidRequest
         | ErrorCode::CorruptMessage => Failure::check(code, None),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::consumer::chunk::tests::batch;
+    use ottla_schema::share_fetch_response::AcquiredRecords;
+
+    /// Accepts all records in these ranges. Returns whether that has worked, and the first offset, last offset and type of each outcome.
+    fn accept(bytes: Vec<u8>, ranges: &[(Offset, Offset)]) -> (bool, Vec<(Offset, Offset, i8)>) {
+        let acquired = ranges.iter().map(|&(first_offset, last_offset)| AcquiredRecords {
+            first_offset,
+            last_offset,
+            delivery_count: 1,
+        });
+        let data = PartitionData {
+            records: Some(Records::Bytes(bytes.into())),
+            acquired_records: acquired.collect(),
+            ..Default::default()
+        };
+        let mut outcomes = Vec::new();
+        let done = read(1, &"t".into(), data, &mut outcomes, &mut |_| (Outcome::Accept, true));
+        let outcomes = outcomes
+            .iter()
+            .map(|one| (one.first_offset, one.last_offset, one.acknowledge_types[0]));
+        (done.is_ok(), outcomes.collect())
+    }
+
+    #[test]
+    fn ranges_that_meet_within_a_batch_are_read_completely() {
+        let bytes = batch(0, -1, &["a", "b", "c"]).to_vec();
+        assert_eq!(accept(bytes, &[(0, 0), (1, 2)]), (true, vec![(0, 2, 1)]));
+    }
+
+    #[test]
+    fn the_records_of_a_corrupt_batch_are_not_acknowledged_as_a_gap() {
+        let mut bytes = [batch(0, -1, &["a"]), batch(1, -1, &["b"])].concat();
+        *bytes.last_mut().unwrap() ^= 1;
+        assert_eq!(accept(bytes, &[(0, 1)]), (false, vec![(0, 0, 1)]));
     }
 }
