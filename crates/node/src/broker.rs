@@ -378,10 +378,10 @@ fn name_unserved_features(services: &Services, image: &Image) {
 /// Reports failed and cordoned log dirs to the controller, and starts to replicate from other brokers. `log_dirs` are
 /// the ids that were registered.
 async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fetchers: &Fetchers) {
-    // If one heartbeat reports them and also asks to be unfenced, Kafka's controller elects the replicas in them.
+    // The next heartbeat reports them. The broker stays fenced until the controller has handled that.
     let failed = registering::failed_since(log_dirs, services);
     if !failed.is_empty() {
-        lifecycle.directories_failed(&failed).await;
+        drop(lifecycle.directories_failed(&failed));
     }
     lifecycle.directories_cordoned(services.partitions.hosting.dirs.cordoned_ids());
     fetchers.begin(lifecycle.shared_epoch());

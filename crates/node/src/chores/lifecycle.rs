@@ -292,6 +292,7 @@ impl Beating {
             && let Ok(response) = self.channel.register(self.registration.clone()).await
             && response.error_code == 0
         {
+            warn!("This broker was unregistered while it ran, and has registered again. To remove it, stop it first.");
             self.broker_epoch.store(response.broker_epoch, Ordering::Relaxed);
         }
     }
@@ -299,11 +300,17 @@ impl Beating {
     /// The next heartbeat. From its metadata offset, the controller sees whether this broker has caught up.
     fn request(&self, wishes: &Wishes) -> BrokerHeartbeatRequest {
         let starting = *self.state.borrow() == BrokerState::Starting;
+        // Read before the image, so that the image is at least as new as the controller believes.
+        let applied = self.published.applied();
+        // If one heartbeat reports a failed log dir and asks to be unfenced, Kafka's controller elects the replicas in that dir.
+        let image = self.published.image();
+        let fenced = image.broker(self.registration.broker_id).filter(|own| own.fenced);
+        let has_failed_dir = fenced.is_some_and(|own| wishes.offline.iter().any(|dir| own.directories.contains(dir)));
         BrokerHeartbeatRequest {
             broker_id: self.registration.broker_id,
             broker_epoch: self.broker_epoch.load(Ordering::Relaxed),
-            current_metadata_offset: self.published.applied(),
-            want_fence: wishes.fence,
+            current_metadata_offset: applied,
+            want_fence: wishes.fence || has_failed_dir,
             want_shut_down: wishes.shut_down,
             offline_log_dirs: wishes.offline.clone(),
             cordoned_log_dirs: (!starting || !wishes.fence).then(|| wishes.cordoned.clone()),
