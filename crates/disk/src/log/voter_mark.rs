@@ -70,8 +70,8 @@ impl VoterMark {
             return Ok(());
         }
         Err(format!(
-            "it was deleted, and this controller must not vote without it. Copy the folder from the active controller, \
-             or empty the log dir and format it with --no-initial-controllers. If all controllers begin anew, delete {}",
+            "it was deleted, and this controller must not vote without it. Copy that folder from the active controller, \
+             and keep the rest of the log dir. If all controllers begin anew, delete {}",
             self.path().display()
         ))
     }

@@ -28,8 +28,9 @@ pub fn join(
     clock: &SharedClock,
 ) -> Result<Quorum, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
-        let folder = folders.metadata.display();
-        format!("the metadata log in {folder}: {error}")
+        // The log dir itself is not named, because the advice to replace a folder must not hit its partitions.
+        let folder = folders.metadata_place().folder;
+        format!("the metadata log in {}: {error}", folder.display())
     };
     let mut identity = identity(config, folders, sockets);
     let mark = VoterMark::read(
@@ -173,7 +174,10 @@ fn check_voters(
     };
     let knows_no_other = config.quorum_addresses().iter().all(is_own);
     if voters.is_empty() && knows_no_other {
-        return Err("the metadata log has no voters: format the folder with --standalone".into());
+        return Err(
+            "the metadata log has no voters: set controller.quorum.voters, or format a new folder with --standalone"
+                .into(),
+        );
     }
     // The log of a lone controller may have been restored to a new disk. It goes on as the voter that it was.
     if voters == [config.node_id]

@@ -106,6 +106,15 @@ fn format_all(
     // Only a node that is a cluster by itself may choose the cluster id.
     let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1 || joins(config);
     if !(config.roles.broker && config.roles.controller) || has_other_controllers {
+        if let [only] = &config.bootstrap_servers[..]
+            && config.roles.broker
+            && config.roles.controller
+        {
+            let (host, port) = (&only.host, only.port);
+            warn!(
+                "This node begins no cluster of its own, because its bootstrap server {host}:{port} may be another controller"
+            );
+        }
         return Err(FormatError(format!(
             "No readable meta.properties files found. No `meta.properties` found in {names} (have you run `ottla storage \
              format` to format the directory?)"

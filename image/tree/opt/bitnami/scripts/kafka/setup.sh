@@ -8,10 +8,14 @@ mounted=${KAFKA_MOUNTED_CONF_DIR:-/bitnami/kafka/config} final=${KAFKA_CONF_FILE
 [ -z "${KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND-}" ] ||
   export KAFKA_CFG_CONTROLLER_QUORUM_VOTERS="$(eval "$KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND")"
 
+# A file that is there without this mark was mounted by the user, and must not be overwritten.
+[ -s "$final" ] || touch "$final.generated"
+is_given() { [ -f "$mounted/server.properties" ] || [ ! -e "$final.generated" ]; }
+
 # A mounted volume may hide these folders.
 [ ! -d "$mounted" ] || cp -RL "$mounted/." "${final%/*}/"
 mkdir -p /bitnami/kafka/data 2>/dev/null || true
-[ -f "$mounted/server.properties" ] || ottla image bitnami "$final"
+is_given || ottla image bitnami "$final"
 
 id=${KAFKA_CLUSTER_ID:-${KAFKA_KRAFT_CLUSTER_ID:-}}
 if [ "${KAFKA_SKIP_KRAFT_STORAGE_INIT:-false}" = false ] && grep -q '^process.roles=' "$final" && ! kafka-storage.sh info -c "$final" >/dev/null 2>&1; then
@@ -19,7 +23,7 @@ if [ "${KAFKA_SKIP_KRAFT_STORAGE_INIT:-false}" = false ] && grep -q '^process.ro
   while read -r user; do
     [ -z "$user" ] || set -- "$@" --add-scram "$user"
   done <<END
-$([ -f "$mounted/server.properties" ] || ottla image bitnami-users)
+$(is_given || ottla image bitnami-users)
 END
   kafka-storage.sh format --ignore-formatted --cluster-id="${id:-$(kafka-storage.sh random-uuid)}" -c "$final" "$@" \
     ${KAFKA_INITIAL_CONTROLLERS:+--initial-controllers="$KAFKA_INITIAL_CONTROLLERS"}
