@@ -53,7 +53,8 @@ impl Aside {
 
     /// Renames the file. Returns its new name, or `None` if there was no file. `is_successor`: it has replaced a file of the same name.
     pub fn set(&self, own: &Path, is_successor: bool) -> io::Result<Option<PathBuf>> {
-        static NEXT: AtomicU32 = AtomicU32::new(2);
+        // Not an atomic from `locks`, because the runs of `tests/schedules` on different threads cannot share one of those.
+        static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(2);
         let number = if is_successor || named(own.to_path_buf(), 1).exists() {
             NEXT.fetch_add(1, Ordering::Relaxed).max(2)
         } else {

@@ -46,7 +46,7 @@ pub struct Chunk {
     aborting: Vec<ProducerId>,
 }
 
-/// What is needed to go on within a batch without checking and decompressing it again.
+/// A batch that was read in part. The next read goes on in it without checking and decompressing it again.
 struct BegunBatch {
     plain: Vec<u8>,
     cursor: RecordCursor,
