@@ -31,6 +31,8 @@ pub struct Leader {
     partition_epoch: i32,
     /// The ISR as the controller has confirmed it, including this broker.
     isr: Vec<NodeId>,
+    /// Whether the controller may elect a replica outside the ISR without an unclean election.
+    has_eligible: bool,
     /// The ISR that was proposed to the controller, until it answers or newer metadata arrives. Each follower keeps the broker epoch
     /// that it had then, so that the controller refuses a repeated request if that broker has restarted and may have lost records.
     proposed: Option<Vec<(NodeId, i64)>>,
@@ -168,6 +170,7 @@ impl Leader {
             epoch_start: end,
             partition_epoch: known.partition_epoch,
             isr: known.isr.clone(),
+            has_eligible: !known.eligible_leaders.is_empty(),
             proposed: None,
             followers: Vec::new(),
             own_end: end,
@@ -195,6 +198,7 @@ impl Leader {
             (follower.log, follower.caught_up) = (None, None);
         }
         self.isr.clone_from(&known.isr);
+        self.has_eligible = !known.eligible_leaders.is_empty();
         self.set_followers(known, now);
     }
 
@@ -462,7 +466,10 @@ impl Leader {
 
     /// Number of in-sync replicas that are required, but never more than the partition has replicas.
     fn needed(&self, terms: Terms) -> usize {
-        terms.min_isr.min(self.followers.len() + 1)
+        // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
+        // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
+        let least = if self.has_eligible { 2 } else { 0 };
+        terms.min_isr.max(least).min(self.followers.len() + 1)
     }
 
     /// Sets the end of the leader's own log, after an append or a flush.

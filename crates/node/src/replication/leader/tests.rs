@@ -69,6 +69,20 @@ fn a_record_is_committed_once_all_in_sync_replicas_have_it() {
 }
 
 #[test]
+fn a_leader_does_not_commit_alone_while_another_replica_is_eligible() {
+    let mut world = World::new(&[1]);
+    let with_eligible = metadata::Partition {
+        eligible_leaders: vec![2],
+        ..known(&[1], 1)
+    };
+    world.leader.update(&with_eligible, world.now);
+    assert_eq!(world.committed(), None);
+    assert!(world.leader.check_enough_in_sync(TERMS).is_err());
+    world.leader.update(&known(&[1], 2), world.now);
+    assert_eq!(world.committed(), Some(100));
+}
+
+#[test]
 fn no_record_is_committed_with_fewer_than_min_insync_replicas() {
     let terms = |min_isr| Terms { min_isr, ..TERMS };
     let mut world = World::new(&[1]);
