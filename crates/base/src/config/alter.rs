@@ -355,7 +355,10 @@ impl Rules<'_> {
                     )
                 }
             }
-            // Brokers would ignore such a value and use the default, which may be a shorter retention. Kafka accepts it.
+            // Brokers would ignore the following values and use the default, which may be a shorter retention. Kafka accepts them.
+            "log.retention.ms" if new.is_some_and(|text| value::trim(text).parse() == Ok(0)) => {
+                refuse("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
+            }
             _ if !self.forwarded => new.and_then(|text| live::type_error(name, text)).map_or(Ok(()), Err),
             _ => Ok(()),
         }
@@ -632,16 +635,25 @@ mod tests {
                 outcome("cordoned.log.dirs", Some("/c")),
                 false,
             ),
-            (
-                rules(true, true, false),
-                "",
-                outcome("log.retention.ms", Some("30d")),
-                false,
-            ),
             (rules(true, true, false), "-1", outcome("a", Some("/c")), false),
         ] {
             let checked = rules.check(ResourceType::Broker, resource, &stored, std::slice::from_ref(&outcome));
             assert_eq!(checked.is_ok(), allowed, "{resource} {outcome:?}");
+        }
+    }
+
+    #[test]
+    fn the_controller_refuses_a_retention_that_brokers_would_ignore() {
+        let rules = Rules {
+            broker: &broker(),
+            elr_enabled: true,
+            cordoned_log_dirs: true,
+            forwarded: false,
+        };
+        for (text, allowed) in [("30d", false), ("0", false), ("1", true), ("-1", true)] {
+            let outcomes = [outcome("log.retention.ms", Some(text))];
+            let checked = rules.check(ResourceType::Broker, "", &Properties::new(), &outcomes);
+            assert_eq!(checked.is_ok(), allowed, "{text}");
         }
     }
 

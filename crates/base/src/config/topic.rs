@@ -2,6 +2,7 @@
 
 use crate::config::error::ConfigError;
 use crate::config::key::Key;
+use crate::config::value::Value;
 use crate::config::values::Values;
 use crate::config::{BrokerConfig, Properties, keys};
 
@@ -83,13 +84,16 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// Combines a topic's own values with the broker's defaults. A value that cannot be parsed counts as not set. It
-    /// can only come from another implementation.
+    /// Combines a topic's own values with the broker's defaults. A value that cannot be parsed can only come from another
+    /// implementation. It counts as not set, except that a retention counts as unlimited: the default might delete records too early.
     pub fn new(broker: &BrokerConfig, own: &Properties) -> TopicConfig {
         let mut values = broker.topic_values.clone();
         for (name, text) in own {
-            if let Some((key, Ok(value))) = keys::topic(name).map(|key| (key, key.parse(text))) {
-                values.set(key, value);
+            let Some(key) = keys::topic(name) else { continue };
+            match key.parse(text) {
+                Ok(value) => values.set(key, value),
+                Err(_) if matches!(key.name, "retention.ms" | "retention.bytes") => values.set(key, Value::Long(-1)),
+                Err(_) => {}
             }
         }
         TopicConfig::from_values(&values)
@@ -285,6 +289,14 @@ mod tests {
 
     fn broker(pairs: &[(&str, &str)]) -> BrokerConfig {
         BrokerConfig::from_properties(&properties(pairs)).expect("valid")
+    }
+
+    #[test]
+    fn a_retention_that_cannot_be_parsed_is_unlimited() {
+        // Java accepts the digits of all scripts.
+        let own = properties(&[("retention.ms", "９９"), ("retention.bytes", "９９")]);
+        let config = TopicConfig::new(&broker(&[("log.retention.bytes", "1")]), &own);
+        assert_eq!((config.retention_ms, config.retention_bytes), (-1, -1));
     }
 
     #[test]
