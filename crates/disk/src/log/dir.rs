@@ -78,6 +78,8 @@ pub struct Dir {
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
     /// Number of logs in this dir, including copies that are being made.
     pub(crate) logs: AtomicUsize,
+    /// Set while the cleaner's checkpoint may still name a log that was deleted or moved away.
+    pub(crate) has_removed_log: AtomicBool,
 }
 
 impl Dir {
@@ -120,6 +122,7 @@ impl Dir {
             keeping: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
+            has_removed_log: AtomicBool::new(false),
             failure: OnceLock::new(),
         };
         if dir.last_stop.is_copy {
@@ -144,6 +147,7 @@ impl Dir {
             keeping: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
+            has_removed_log: AtomicBool::new(false),
             failure: OnceLock::new(),
         }
     }

@@ -340,8 +340,7 @@ impl LogDirs {
             let renamed =
                 rename_if_there(&folder, &target).map_err(|error| self.deletion_failed(dir, &folder, &error))?;
             if renamed {
-                self.table_mut().doomed.push((now, target));
-                self.attention.notify_one();
+                self.remove_later(dir, target, now);
             }
         }
         Ok(())
@@ -355,9 +354,15 @@ impl LogDirs {
 
     fn try_to_doom(&self, hosted: &Hosted, due: Timestamp) -> io::Result<()> {
         let target = self.retire_as(hosted, DELETE)?;
-        self.table_mut().doomed.push((due, target));
-        self.attention.notify_one();
+        self.remove_later(&hosted.dir, target, due);
         Ok(())
+    }
+
+    /// Lets housekeeping remove the renamed folder of a log at the time `due`.
+    pub(super) fn remove_later(&self, dir: &Dir, folder: PathBuf, due: Timestamp) {
+        dir.has_removed_log.store(true, Ordering::Relaxed);
+        self.table_mut().doomed.push((due, folder));
+        self.attention.notify_one();
     }
 
     /// Closes a log, gives its folder a unique name with this suffix, and returns the new path.

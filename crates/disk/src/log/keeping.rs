@@ -12,6 +12,7 @@ use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, Timestamp, Uuid};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The file that `LogDirs::probe` writes. Nothing reads it.
 const PROBE: &str = ".ottla_probe";
@@ -149,11 +150,7 @@ impl LogDirs {
 
     /// Removes files and folders whose deletion delay has passed.
     pub fn delete_expired(&self, now: Timestamp) -> Vec<FailedDir> {
-        if !self.table().doomed.is_empty() {
-            // Deleted and moved logs must leave this checkpoint soon, because Kafka's cleaner stops for good if two log dirs name
-            // the same partition. Errors are ignored: the disk may be full until these folders are removed.
-            self.write_offsets(CLEANED.1, |dir, offsets| self.write_checkpoint(dir, CLEANED.0, offsets));
-        }
+        self.dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
         let due: Vec<_> = {
             let mut table = self.table_mut();
             let doomed = std::mem::take(&mut table.doomed).into_iter();
@@ -167,6 +164,19 @@ impl LogDirs {
             let _ = std::fs::remove_dir_all(path);
         }
         self.each(|hosted| hosted.log.guarded(hosted.log.delete_expired_files(now).map(|_| ())))
+    }
+
+    /// Removes deleted and moved logs from the cleaner's checkpoint of this dir, because Kafka's cleaner stops for good if two log dirs
+    /// name the same partition.
+    pub(super) fn forget_cleaned_of_removed(&self, dir: &Arc<Dir>) {
+        if !dir.is_online() || !dir.has_removed_log.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        let write = |dir: &Dir, offsets| self.write_checkpoint(dir, CLEANED.0, offsets);
+        // The disk may be full until the deleted folders are removed, so an error only means that this is tried again.
+        if self.write_offsets_of(dir, CLEANED.1, write).is_err() {
+            dir.has_removed_log.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Call this when the wall clock was set. Times in memory are moved by the same step. Otherwise deletions would be
@@ -282,16 +292,23 @@ impl LogDirs {
         offset: OffsetOf,
         write: impl Fn(&Dir, Offsets) -> io::Result<()>,
     ) -> Vec<(Arc<Dir>, io::Result<()>)> {
-        let write_dir = |dir: &Arc<Dir>| {
-            let _writing = dir.keeping.lock();
-            let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
-            let entry = |hosted: Hosted| {
-                let key = (hosted.log.topic().to_string(), hosted.log.partition());
-                Some((key, offset(&hosted)?))
-            };
-            (dir.clone(), write(dir, here.filter_map(entry).collect()))
-        };
+        let write_dir = |dir: &Arc<Dir>| (dir.clone(), self.write_offsets_of(dir, offset, &write));
         self.dirs.iter().filter(|dir| dir.is_online()).map(write_dir).collect()
+    }
+
+    fn write_offsets_of(
+        &self,
+        dir: &Arc<Dir>,
+        offset: OffsetOf,
+        write: impl Fn(&Dir, Offsets) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let _writing = dir.keeping.lock();
+        let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
+        let entry = |hosted: Hosted| {
+            let key = (hosted.log.topic().to_string(), hosted.log.partition());
+            Some((key, offset(&hosted)?))
+        };
+        write(dir, here.filter_map(entry).collect())
     }
 
     /// Calls `act` for each log. If a log fails, its log dir goes offline.

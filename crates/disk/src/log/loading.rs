@@ -420,7 +420,7 @@ impl LogDirs {
                 FolderName::Future(topic, partition) => (topic, partition, true),
                 FolderName::Delete => {
                     // No reader can have survived the last process, so the folder can be removed immediately.
-                    self.table_mut().doomed.push((Timestamp::MIN, entry.path()));
+                    self.remove_later(dir, entry.path(), Timestamp::MIN);
                     continue;
                 }
                 FolderName::Stray | FolderName::ClusterMetadata => continue,

@@ -252,6 +252,7 @@ impl LogDirs {
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         // A full disk may have had no room for the mark.
         flush_names(moving.log.dir.path());
+        self.forget_cleaned_of_removed(&moving.log.dir);
         Ok(())
     }
 }

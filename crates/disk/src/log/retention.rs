@@ -29,7 +29,10 @@ impl Log {
             return Ok(0);
         }
         // As in Kafka, compaction comes first. Otherwise old values of a few keys could push the only values of all others out of the log.
-        let counted_below = self.awaits_compaction_from(now).unwrap_or(Offset::MAX);
+        let counted_below = match self.settings().retention_bytes {
+            ..0 => 0,
+            _ => self.awaits_compaction_from(now).unwrap_or(Offset::MAX),
+        };
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
         match self.expendable(&self.segments(), counted_below, now) {

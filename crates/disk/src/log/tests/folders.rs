@@ -1769,8 +1769,8 @@ fn a_moved_or_deleted_log_leaves_the_cleaner_checkpoint_before_its_files_are_rem
             broker.finish_move();
         } else {
             broker.dirs.delete("t", 0, NOW).unwrap();
+            assert!(broker.dirs.delete_expired(NOW).is_empty());
         }
-        assert!(broker.dirs.delete_expired(NOW).is_empty());
         assert!(broker.dirs.awaits_deletion() && !noted().contains("t 0"));
     }
 }
