@@ -5,6 +5,7 @@ use ottla_base::system::Instant;
 use ottla_remote::client::consumer::Consumer;
 use ottla_remote::client::consumer::settings::ConsumerSettings;
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 
 /// Long enough that only records that never arrive fail a test.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -22,6 +23,8 @@ fn member(broker: &Broker, topic: &str) -> Consumer {
         ("metadata.max.age.ms", "100"),
         ("heartbeat.interval.ms", "100"),
         ("max.poll.records", "3"),
+        ("auto.commit.interval.ms", "100"),
+        ("allow.auto.create.topics", "false"),
     ];
     let given = given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
     let settings = ConsumerSettings::new(&format!("127.0.0.1:{}", broker.port), &given.collect());
@@ -41,6 +44,19 @@ async fn poll(consumer: &mut Consumer) -> Vec<(i32, i64)> {
         .await;
     polled.unwrap();
     found
+}
+
+/// Waits until the description of the group `g` has these columns next to each other.
+fn until_group_shows(port: u16, option: &str, columns: &[&str]) {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let shown = tool::ask(port, &format!("consumer-groups --describe --group g {option}"));
+        let words = Vec::from_iter(shown.split_whitespace());
+        if words.windows(columns.len()).any(|found| found == columns) {
+            return;
+        }
+        assert!(Instant::now() < end, "{shown}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,5 +88,42 @@ async fn the_group_leader_notices_new_partitions_of_another_members_topic() {
     tokio::select! {
         read = reading => assert_eq!(read, [(1, 0)]),
         read = poll(&mut leader) => panic!("the new partition was not assigned: {read:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_group_leader_notices_when_another_members_topic_is_created() {
+    let folder = TestFolder::make();
+    let broker = broker(&folder);
+    tool::feed(broker.port, "console-producer --topic own", "a\n");
+    let (mut leader, mut other) = (member(&broker, "own"), member(&broker, "other"));
+    assert_eq!(poll(&mut leader).await, [(0, 0)]);
+    let port = broker.port;
+    let creating = spawn_blocking(move || {
+        until_group_shows(port, "--state", &["Stable", "2"]);
+        tool::feed(port, "console-producer --topic other", "a\n");
+    });
+    tokio::select! {
+        read = poll(&mut other) => assert_eq!(read, [(0, 0)]),
+        read = poll(&mut leader) => panic!("the new topic was not assigned: {read:?}"),
+    }
+    creating.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_commits_while_it_waits_for_records() {
+    let folder = TestFolder::make();
+    let broker = broker(&folder);
+    let port = broker.port;
+    tool::feed(port, "console-producer --topic t", "a\n");
+    let mut consumer = member(&broker, "t");
+    // The second commit shows that the first one has ended.
+    for committed in ["1", "2"] {
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+        tokio::select! {
+            shown = spawn_blocking(move || until_group_shows(port, "--offsets", &["t", "0", committed])) => shown.unwrap(),
+            read = poll(&mut consumer) => panic!("nothing was committed: {read:?}"),
+        }
+        tool::feed(port, "console-producer --topic t", "b\n");
     }
 }
