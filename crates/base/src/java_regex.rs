@@ -13,7 +13,26 @@ pub fn whole(pattern: &str) -> Result<Regex, String> {
 }
 
 fn read(pattern: &str) -> Result<Regex, String> {
-    Regex::new(&with_classes_of_java(pattern)).map_err(|_| format!("the pattern `{pattern}` cannot be read"))
+    let read = Regex::new(&with_classes_of_java(pattern)).ok();
+    let read = read.filter(|_| !has_operator_that_java_lacks(pattern));
+    read.ok_or_else(|| format!("the pattern `{pattern}` cannot be read"))
+}
+
+/// Finds `--` and `~~` in a character class, and `*` after another repetition. Such a pattern would match other names than in Java,
+/// and a tool might delete them.
+fn has_operator_that_java_lacks(pattern: &str) -> bool {
+    let (mut open_classes, mut previous, mut characters) = (0_usize, None, pattern.chars());
+    while let Some(character) = characters.next() {
+        match (previous.replace(character), character) {
+            (_, '\\') => _ = characters.next(),
+            (_, '[') => open_classes += 1,
+            (_, ']') => open_classes = open_classes.saturating_sub(1),
+            (Some('-'), '-') | (Some('~'), '~') if open_classes > 0 => return true,
+            (Some('*' | '+' | '?'), '*') if open_classes == 0 => return true,
+            _ => {}
+        }
+    }
+    false
 }
 
 /// Java's `\w`, `\d` and `\s` match only ASCII characters. Rules use `\W` to remove all others.
@@ -160,6 +179,10 @@ mod tests {
             ("[[:alpha:]]+", "orders", Ok(false)),
             ("[[:alpha:]]+", "hall", Ok(true)),
             (r"[\w:]+", "a:1", Ok(true)),
+            ("[a--b]", "a", Err(())),
+            (r"[a\--]--b", "a--b", Ok(true)),
+            ("a**", "a", Err(())),
+            (r"[+*]\**", "+*", Ok(true)),
         ] {
             let found = whole(pattern).map(|whole| whole.is_match(name));
             assert_eq!(found.map_err(drop), expected, "{pattern} and {name}");
