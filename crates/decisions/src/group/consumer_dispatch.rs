@@ -174,14 +174,12 @@ impl Groups {
         }
         // The results may not fit into one batch, so each command writes one piece. An empty piece means that all are
         // written.
-        let piece = matching.next_piece(turn.room());
+        let piece = matching.next_piece(&id, turn.room());
         let is_last = piece.is_empty();
         let changes = if is_last {
-            group.finish_resolving(turn.world, &matching.image, matching.changed)
+            group.finish_resolving(turn.world, &matching.image)
         } else {
-            let (changes, changed) = group.learn(turn.world, piece, matching.image.offset);
-            matching.changed |= changed;
-            changes
+            group.learn(turn.world, piece, matching.image.offset)
         };
         if let Err(refusal) = self.carry(turn, &id, changes) {
             warn!(

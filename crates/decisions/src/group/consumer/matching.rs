@@ -22,8 +22,6 @@ pub struct Matching {
     visible: VisibleTopics,
     /// Results that are still to be written.
     found: Vec<Meaning>,
-    /// Whether the matches of any pattern have changed.
-    pub changed: bool,
 }
 
 impl Matching {
@@ -33,7 +31,6 @@ impl Matching {
             patterns,
             visible,
             found: Vec::new(),
-            changed: false,
         }
     }
 
@@ -50,13 +47,15 @@ impl Matching {
         self.patterns.is_empty()
     }
 
-    /// Returns the next results to write: at least one, and at most `room` bytes. Empty when everything is written.
-    pub fn next_piece(&mut self, room: usize) -> Vec<Meaning> {
-        let mut left = room;
+    /// Returns the next results to write: at least one, and at most `room` bytes together with a record for the group's epoch.
+    /// Empty when everything is written.
+    pub fn next_piece(&mut self, group: &str, room: usize) -> Vec<Meaning> {
+        let around_record = AROUND_RECORD + group.len();
+        let (mut left, mut is_first) = (room.saturating_sub(around_record), true);
         let fits = |(pattern, topics): &&Meaning| {
             let names: usize = topics.iter().map(|topic| topic.len() + AROUND_NAME).sum();
-            let size = AROUND_RECORD + pattern.len() + names;
-            let fits = left == room || size <= left;
+            let size = around_record + pattern.len() + names;
+            let fits = std::mem::take(&mut is_first) || size <= left;
             left = left.saturating_sub(size);
             fits
         };
@@ -67,8 +66,8 @@ impl Matching {
 
 /// Bytes that a record needs for each topic name besides the name itself.
 const AROUND_NAME: usize = 3;
-/// Bytes that a record needs besides the pattern and the topic names. Most of it is for the group id.
-const AROUND_RECORD: usize = 256;
+/// Bytes that a record needs besides the group id, the pattern and the topic names.
+const AROUND_RECORD: usize = 64;
 
 /// The names of the visible topics that match the pattern.
 fn matching(image: &Image, regex: &str, visible: &VisibleTopics) -> BTreeSet<CompactString> {

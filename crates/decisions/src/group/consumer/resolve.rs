@@ -19,6 +19,10 @@ use std::sync::Arc;
 /// Minimum time between two rounds of matching for one group.
 const SHORTEST_INTERVAL_MS: i64 = 10_000;
 
+/// Replaces the group's metadata hash when matches have changed, so that the next comparison increases the group epoch. It is in the
+/// log because the group may be loaded again before all matches are written.
+const OUTDATED_HASH: i64 = -1;
+
 /// How a heartbeat has changed the member's pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegexChange {
@@ -130,9 +134,8 @@ impl ConsumerGroup {
         self.soft.is_resolving
     }
 
-    /// Stores the matches of some patterns. Returns `true` if any of them has changed. `version` is the offset of the
-    /// image that they were matched against.
-    pub fn learn(&self, world: &CoordinatorInputs, piece: Vec<Meaning>, version: Offset) -> (Changes, bool) {
+    /// Stores the matches of some patterns. `version` is the offset of the image that they were matched against.
+    pub fn learn(&self, world: &CoordinatorInputs, piece: Vec<Meaning>, version: Offset) -> Changes {
         let (mut changes, mut changed) = (Changes::default(), false);
         for (regex, topics) in piece {
             // The last member with this pattern may have left in the meantime.
@@ -148,7 +151,12 @@ impl ConsumerGroup {
             };
             changes.records.push(self.regex_record(&regex, Some(&now)));
         }
-        (changes, changed)
+        if changed {
+            changes
+                .records
+                .push(self.epoch_record(self.membership.epoch, OUTDATED_HASH));
+        }
+        changes
     }
 
     /// Called when the matches could not be written. This delays the next round of matching.
@@ -157,12 +165,12 @@ impl ConsumerGroup {
     }
 
     /// Called when all matches are stored. Increases the group epoch if anything has changed.
-    pub fn finish_resolving(&mut self, world: &CoordinatorInputs, image: &Image, changed: bool) -> Changes {
+    pub fn finish_resolving(&mut self, world: &CoordinatorInputs, image: &Image) -> Changes {
         (self.soft.is_resolving, self.soft.visible) = (false, None);
         self.soft.resolved_topics = Some(topics_as_number(image));
         let mut changes = Changes::default();
         let hash = self.soft.hashes.group_hash(&world.image, self.index.topics.keys());
-        if changed || hash != self.membership.metadata_hash {
+        if hash != self.membership.metadata_hash {
             let epoch = self.membership.epoch.saturating_add(1);
             changes.records.push(self.epoch_record(epoch, hash));
             changes.notes.push(Note::Checked(world.image.offset));

@@ -26,6 +26,8 @@ pub struct House {
     pub config: Arc<BrokerConfig>,
     image: Option<Arc<Image>>,
     pub version: i16,
+    /// If set, the group is loaded from its log as soon as the matches of its patterns are written.
+    pub is_killed_while_resolving: bool,
 }
 
 pub const START: Timestamp = 1_000_000;
@@ -58,6 +60,7 @@ impl House {
             config: Arc::new(BrokerConfig::from_properties(&properties).unwrap()),
             image: None,
             version: 1,
+            is_killed_while_resolving: false,
         }
     }
 
@@ -115,15 +118,18 @@ impl House {
                 matching = matching.go_on();
             }
             loop {
-                let piece = matching.next_piece(1_000);
+                let piece = matching.next_piece("g", 1_000);
                 if piece.is_empty() {
                     break;
                 }
-                let (changes, changed) = self.group.learn(&world, piece, world.image.offset);
-                matching.changed |= changed;
+                let changes = self.group.learn(&world, piece, world.image.offset);
                 self.carry_out(changes);
             }
-            let changes = self.group.finish_resolving(&world, &world.image, matching.changed);
+            if self.is_killed_while_resolving {
+                self.group = House::loaded(&self.log);
+                return Ok(outcome.response);
+            }
+            let changes = self.group.finish_resolving(&world, &world.image);
             self.carry_out(changes);
         }
         if self.timers.remove(&Timer::Assign).is_some() {

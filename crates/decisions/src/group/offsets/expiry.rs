@@ -55,13 +55,12 @@ impl Groups {
             }
             let are_all = self.offsets.count(id) == keys.len() && group.is_empty() && !is_pending;
             let group_itself = if are_all { group.tombstones() } else { Vec::new() };
-            // Records that do not fit into the batch are written in the next step.
-            if !keys
+            // Records that do not fit into the batch are written in the next step. Those of the group itself stay together, because
+            // the next step would not find a group that is half deleted.
+            let mut offsets = keys
                 .into_iter()
-                .map(|(topic, partition)| tombstone(id, topic, partition))
-                .chain(group_itself)
-                .all(|record| turn.record_if_it_fits(record))
-            {
+                .map(|(topic, partition)| tombstone(id, topic, partition));
+            if !offsets.all(|record| turn.record_if_it_fits(record)) || turn.record_all(group_itself).is_err() {
                 return self.go_on_later(turn, Timer::Expiry(id.clone()));
             }
             if are_all {

@@ -82,6 +82,19 @@ fn a_member_with_an_already_resolved_regex_gets_partitions_immediately() {
 }
 
 #[test]
+fn a_member_with_a_new_regex_gets_partitions_even_if_the_coordinator_is_killed_after_matching_it() {
+    let mut house = House::new(&[]);
+    let topic = house.cluster.topic("foo", 2);
+    house.send(&pattern("a", 0, "foo")).unwrap();
+    house.sleep(10_001);
+    house.is_killed_while_resolving = true;
+    let epoch = house.send(&pattern("b", 0, "fo+")).unwrap().member_epoch;
+    house.is_killed_while_resolving = false;
+    let answer = house.send(&beat("b", epoch)).unwrap();
+    assert_eq!(given(&answer), Some(vec![(topic, vec![1])]));
+}
+
+#[test]
 fn deleting_a_regex_does_not_delay_the_resolution_of_a_new_one() {
     let mut house = House::new(&[]);
     house.cluster.topic("foo", 1);

@@ -156,3 +156,30 @@ fn offsets_expire_once_the_group_is_empty_and_the_group_goes_with_them() {
     world.driver.sleep(600_000);
     assert!(world.driver.offsets().is_empty() && world.driver.machine.groups.is_empty());
 }
+
+#[test]
+fn an_expired_group_leaves_no_record_behind_wherever_a_batch_is_full() {
+    for most_bytes in (400..700).step_by(10) {
+        let mut world = World::with(&[("t", 1)], &[("message.max.bytes", &most_bytes.to_string())]);
+        for number in 0..10 {
+            let group_id = format!("group-{number}").into();
+            let joined = Request {
+                group_id,
+                ..join("a", stateless())
+            };
+            let group_id = joined.group_id.clone();
+            world.send(joined);
+            world.send(Request {
+                group_id,
+                ..beat("a", -1)
+            });
+        }
+        world.driver.sleep(1_200_000);
+        assert!(world.driver.machine.groups.is_empty());
+        world.driver.compact();
+        assert!(
+            world.driver.log.iter().all(|(_, value)| value.is_none()),
+            "{most_bytes}"
+        );
+    }
+}
