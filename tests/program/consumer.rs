@@ -1,9 +1,11 @@
 //! Tests our own consumer.
 
+use crate::support::cluster::{Cluster, reassign};
 use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_base::system::Instant;
 use ottla_remote::client::consumer::Consumer;
 use ottla_remote::client::consumer::settings::ConsumerSettings;
+use ottla_schema::metadata_response::MetadataResponseTopic;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 
@@ -56,6 +58,14 @@ fn until_group_shows(port: u16, option: &str, columns: &[&str]) {
             return;
         }
         assert!(Instant::now() < end, "{shown}");
+    }
+}
+
+/// Polls until this offset is committed for the topic `t`. No records may arrive meanwhile.
+async fn poll_until_committed(consumer: &mut Consumer, port: u16, offset: &'static str) {
+    tokio::select! {
+        shown = spawn_blocking(move || until_group_shows(port, "--offsets", &["t", "0", offset])) => shown.unwrap(),
+        read = poll(consumer) => panic!("nothing was committed: {read:?}"),
     }
 }
 
@@ -120,10 +130,29 @@ async fn a_consumer_commits_while_it_waits_for_records() {
     // The second commit shows that the first one has ended.
     for committed in ["1", "2"] {
         assert_eq!(poll(&mut consumer).await.len(), 1);
-        tokio::select! {
-            shown = spawn_blocking(move || until_group_shows(port, "--offsets", &["t", "0", committed])) => shown.unwrap(),
-            read = poll(&mut consumer) => panic!("nothing was committed: {read:?}"),
-        }
+        poll_until_committed(&mut consumer, port, committed).await;
         tool::feed(port, "console-producer --topic t", "b\n");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_goes_to_the_coordinator_that_the_heartbeats_have_found() {
+    let cluster = Cluster::start(&[("group.initial.rebalance.delay.ms", "0")]);
+    cluster.create_topic("__consumer_offsets", &[1]);
+    cluster.create_topic("t", &[3]);
+    let port = cluster.broker(3).port;
+    tool::feed(port, "console-producer --topic t", "a\n");
+    let mut consumer = member(cluster.broker(3), "t");
+    assert_eq!(poll(&mut consumer).await, [(0, 0)]);
+
+    reassign(&mut cluster.client(3), "__consumer_offsets", &[2]);
+    let has_moved = |topic: &MetadataResponseTopic| topic.partitions.iter().all(|partition| partition.leader_id != 1);
+    cluster
+        .client(1)
+        .metadata_when(|metadata| metadata.topics.iter().all(has_moved))
+        .unwrap();
+    tool::feed(port, "console-producer --topic t", "b\n");
+    assert_eq!(poll(&mut consumer).await, [(0, 1)]);
+    poll_until_committed(&mut consumer, port, "2").await;
+    consumer.commit().await.unwrap();
 }

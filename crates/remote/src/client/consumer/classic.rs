@@ -6,7 +6,7 @@
 //! gets its part in the SyncGroup response. Heartbeats follow until their response announces the next rebalance.
 
 use crate::client::Client;
-use crate::client::consumer::member::{Member, ask, find};
+use crate::client::consumer::member::{Coordinator, Member, ask};
 use crate::client::consumer::range::Wish;
 use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::consumer::{News, range};
@@ -88,7 +88,7 @@ impl Member {
                 return Ok(());
             }
             ErrorCode::CoordinatorLoadInProgress => {}
-            code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator = None,
+            code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator.forget(),
             _ => return Err(failure),
         }
         sleep(self.settings.retry_backoff).await;
@@ -99,7 +99,7 @@ impl Member {
     ///
     /// A new member first gets MEMBER_ID_REQUIRED together with an id, and has to join again with that id (KIP-394).
     async fn try_to_join(&mut self, client: &mut Client, topics: &[CompactString]) -> Result<Joined, Failure> {
-        let node = self.coordinator(client).await?;
+        let node = self.coordinator.find(client).await?;
         let mut link = client.link(node, "joinGroup").await?;
         let patience = self.settings.max_poll_interval + MARGIN;
         let joined: JoinGroupResponse = ask(&mut link, &self.join_request(topics), patience).await?;
@@ -139,6 +139,7 @@ impl Member {
             Route {
                 link,
                 client: client.another(),
+                coordinator: self.coordinator.clone(),
             },
             self.heartbeat(),
             Arc::clone(&self.settings),
@@ -185,7 +186,7 @@ impl Member {
     /// Leaves the group. A static member stays until its session times out, because it may return soon.
     pub(super) async fn leave_classic(&mut self, client: &mut Client) {
         // If there is no response, the session times out.
-        if let Some(node) = self.coordinator.filter(|_| self.settings.instance.is_none())
+        if let Some(node) = self.coordinator.known().filter(|_| self.settings.instance.is_none())
             && let Ok(mut link) = client.link(node, "leaveGroup").await
         {
             leave(&mut link, &self.heartbeat(), "the consumer is being closed").await;
@@ -211,12 +212,17 @@ struct Route {
     link: Link,
     /// Finds the coordinator again after it has moved.
     client: Client,
+    coordinator: Coordinator,
 }
 
 /// Sends heartbeats until the consumer has to act, for example because of a rebalance.
 /// If the application has not polled for `max.poll.interval.ms`, the member leaves the group (KIP-62).
 async fn beat(
-    Route { mut link, mut client }: Route,
+    Route {
+        mut link,
+        mut client,
+        coordinator,
+    }: Route,
     request: HeartbeatRequest,
     settings: Arc<ConsumerSettings>,
     polled: Arc<Mutex<Instant>>,
@@ -235,7 +241,7 @@ async fn beat(
             // Usually REBALANCE_IN_PROGRESS. Joining again handles the other errors, too.
             Some(Ok(code)) if !is_retriable(code) => break,
             // The new coordinator has loaded this member from the log, so the member keeps its partitions.
-            _ => link = find(&mut client, &link, &request.group_id, settings.retry_backoff).await,
+            _ => link = coordinator.reconnect(&mut client, &link, settings.retry_backoff).await,
         }
     }
     // The consumer may have been closed.

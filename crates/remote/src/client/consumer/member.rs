@@ -32,6 +32,51 @@ impl Epoch {
     }
 }
 
+/// The broker that coordinates the group. All clones share it, because usually the heartbeat task notices first that it has moved.
+#[derive(Clone)]
+pub struct Coordinator {
+    group: CompactString,
+    /// `None` until it is found, and again after it has moved.
+    node: Arc<Mutex<Option<NodeId>>>,
+}
+
+impl Coordinator {
+    pub fn known(&self) -> Option<NodeId> {
+        *self.node.lock()
+    }
+
+    /// The known coordinator, or else the result of one attempt to find it.
+    pub async fn find(&self, client: &mut Client) -> Result<NodeId, Failure> {
+        if let Some(known) = self.known() {
+            return Ok(known);
+        }
+        let found = client.find_coordinator("findCoordinator", Coordinated::Group(&self.group));
+        let node = found.await?;
+        *self.node.lock() = Some(node);
+        Ok(node)
+    }
+
+    /// Called after an error which says that another broker is the coordinator.
+    pub fn forget(&self) {
+        *self.node.lock() = None;
+    }
+
+    /// Connects to the coordinator in place of the `former` one. Retries until this succeeds.
+    pub async fn reconnect(&self, client: &mut Client, former: &Link, pause: Duration) -> Link {
+        // If that broker hangs, a second request to it would outlast the session.
+        client.avoid(&former.address);
+        loop {
+            self.forget();
+            if let Ok(node) = self.find(client).await
+                && let Ok(link) = client.link(node, "heartbeat").await
+            {
+                return link;
+            }
+            sleep(pause).await;
+        }
+    }
+}
+
 /// The consumer's membership in its group.
 pub struct Member {
     pub(super) settings: Arc<ConsumerSettings>,
@@ -39,8 +84,7 @@ pub struct Member {
     /// The member id; empty until the member has one.
     pub(super) id: CompactString,
     pub(super) epoch: Epoch,
-    /// `None` until it is found, and again after it has moved.
-    pub(super) coordinator: Option<NodeId>,
+    pub(super) coordinator: Coordinator,
     /// Through this, the heartbeat task tells the consumer to join again.
     pub(super) news: mpsc::Sender<News>,
     /// The heartbeat task. It is stopped while the consumer itself joins or leaves.
@@ -56,7 +100,10 @@ impl Member {
             group: group.into(),
             id: CompactString::default(),
             epoch: Epoch(Arc::new(AtomicI32::new(-1))),
-            coordinator: None,
+            coordinator: Coordinator {
+                group: group.into(),
+                node: Arc::default(),
+            },
             news,
             heart: Tasks::new(),
             polled: Arc::new(Mutex::new(Instant::now())),
@@ -74,22 +121,6 @@ impl Member {
         *self.polled.lock() = Instant::now();
     }
 
-    /// The known coordinator, or else the result of one attempt to find it.
-    pub async fn coordinator(&mut self, client: &mut Client) -> Result<NodeId, Failure> {
-        if let Some(known) = self.coordinator {
-            return Ok(known);
-        }
-        let found = client.find_coordinator("findCoordinator", Coordinated::Group(&self.group));
-        let node = found.await?;
-        self.coordinator = Some(node);
-        Ok(node)
-    }
-
-    /// Called after an error which says that another broker is the coordinator.
-    pub fn forget_coordinator(&mut self) {
-        self.coordinator = None;
-    }
-
     /// Stops the heartbeats, and tells the coordinator if possible. Errors are ignored, because the session times out
     /// anyway.
     pub async fn leave(&mut self, client: &mut Client) {
@@ -102,20 +133,6 @@ impl Member {
         } else {
             self.send_leave_heartbeat(client).await
         }
-    }
-}
-
-/// Connects to the group's coordinator in place of the `former` one. Retries until this succeeds.
-pub(super) async fn find(client: &mut Client, former: &Link, group: &str, pause: Duration) -> Link {
-    // If that broker hangs, a second request to it would outlast the session.
-    client.avoid(&former.address);
-    loop {
-        if let Ok(node) = client.find_coordinator("heartbeat", Coordinated::Group(group)).await
-            && let Ok(link) = client.link(node, "heartbeat").await
-        {
-            return link;
-        }
-        sleep(pause).await;
     }
 }
 

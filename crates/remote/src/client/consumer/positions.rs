@@ -6,7 +6,7 @@
 use crate::client::consumer::Position;
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Start};
-use crate::client::coordinators::{Coordinated, is_retriable};
+use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
@@ -95,12 +95,12 @@ impl Consumer {
             ..OffsetFetchRequest::default()
         };
         let asked = async {
-            let node = member.coordinator(&mut self.client).await?;
+            let node = member.coordinator.find(&mut self.client).await?;
             self.client.ask_leader(NEWEST, "offsetFetch", node, &request).await
         };
         let answer: OffsetFetchResponse = match asked.await {
             Err(failure) if is_retriable(failure.code) => {
-                member.forget_coordinator();
+                member.coordinator.forget();
                 return Ok(());
             }
             answer => answer?,
@@ -152,7 +152,7 @@ impl Consumer {
             ErrorCode::None => Ok(true),
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
                 if let Some(member) = &mut self.member {
-                    member.forget_coordinator();
+                    member.coordinator.forget();
                 }
                 Ok(false)
             }
@@ -234,9 +234,9 @@ impl Consumer {
         let (Some(request), Some(member)) = (self.commit_request(&positions), self.member.as_mut()) else {
             return Ok(positions);
         };
-        let node = member.coordinator(&mut self.client).await?;
+        let node = member.coordinator.find(&mut self.client).await?;
         let answer = self.client.ask_leader(NEWEST, "offsetCommit", node, &request);
-        let answer: OffsetCommitResponse = answer.await.inspect_err(|_| member.forget_coordinator())?;
+        let answer: OffsetCommitResponse = answer.await.inspect_err(|_| member.coordinator.forget())?;
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             if !self.is_served(partition.error_code)? {
                 let code = ErrorCode::from_code(partition.error_code);
@@ -250,14 +250,14 @@ impl Consumer {
     pub(super) fn commit_in_background(&mut self) {
         let ended = self.committing.try_join_next().and_then(Result::ok);
         let request = self.commit_request(&Vec::from_iter(self.positions()));
-        let Some(request) = request.filter(|_| self.committing.is_empty()) else {
+        let (Some(request), Some(member)) = (request.filter(|_| self.committing.is_empty()), &self.member) else {
             return;
         };
+        let coordinator = member.coordinator.clone();
         let mut client = ended.unwrap_or_else(|| self.client.another());
         self.committing.spawn(async move {
-            // If this commit fails, the next one includes its offsets.
-            let group = Coordinated::Group(&request.group_id);
-            if let Ok(node) = client.find_coordinator("findCoordinator", group).await {
+            // If this commit fails, the next one includes its offsets. The heartbeats notice if the coordinator has moved.
+            if let Ok(node) = coordinator.find(&mut client).await {
                 let _: Result<OffsetCommitResponse, _> =
                     client.ask_leader(NEWEST, "offsetCommit", node, &request).await;
             }

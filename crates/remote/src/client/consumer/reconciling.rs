@@ -6,7 +6,7 @@
 
 use crate::client::Client;
 use crate::client::consumer::News;
-use crate::client::consumer::member::{Epoch, Member, ask, find};
+use crate::client::consumer::member::{Coordinator, Epoch, Member, ask};
 use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
@@ -75,7 +75,7 @@ impl Member {
                     ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.epoch.store(JOINS),
                     ErrorCode::CoordinatorLoadInProgress => {}
                     ErrorCode::UnsupportedVersion => return Err(Failure::new(failure.code, NOT_SUPPORTED)),
-                    code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.forget_coordinator(),
+                    code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator.forget(),
                     _ => return Err(failure),
                 },
             }
@@ -92,7 +92,7 @@ impl Member {
         owned: &Partitions,
     ) -> Result<Partitions, Failure> {
         let names = names(client, topics).await?;
-        let node = self.coordinator(client).await?;
+        let node = self.coordinator.find(client).await?;
         let mut link = client.link(node, "consumerGroupHeartbeat").await?;
         let whole = self.whole_heartbeat(topics, owned, &names);
         let patience = self.settings.client.request_patience;
@@ -108,6 +108,7 @@ impl Member {
         let heart = Heart {
             link,
             client: client.another(),
+            coordinator: self.coordinator.clone(),
             request: self.sign_of_life(),
             epoch: self.epoch.clone(),
             settings: Arc::clone(&self.settings),
@@ -162,7 +163,7 @@ impl Member {
     /// ends.
     pub(super) async fn send_leave_heartbeat(&mut self, client: &mut Client) {
         // If there is no response, the session times out.
-        if let Some(node) = self.coordinator
+        if let Some(node) = self.coordinator.known()
             && let Ok(mut link) = client.link(node, "consumerGroupHeartbeat").await
         {
             leave(&mut link, self.sign_of_life()).await;
@@ -214,6 +215,7 @@ fn named(assignment: Assignment, names: &Names) -> Partitions {
 struct Heart {
     link: Link,
     client: Client,
+    coordinator: Coordinator,
     request: ConsumerGroupHeartbeatRequest,
     epoch: Epoch,
     settings: Arc<ConsumerSettings>,
@@ -249,13 +251,8 @@ impl Heart {
                 }
                 Some(Ok(answer)) if !is_retriable(ErrorCode::from_code(answer.error_code)) => break,
                 _ => {
-                    self.link = find(
-                        &mut self.client,
-                        &self.link,
-                        &self.request.group_id,
-                        self.settings.retry_backoff,
-                    )
-                    .await
+                    let pause = self.settings.retry_backoff;
+                    self.link = self.coordinator.reconnect(&mut self.client, &self.link, pause).await;
                 }
             }
         }
