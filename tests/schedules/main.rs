@@ -44,6 +44,11 @@ const MODELS: &[Model] = &[
         usual: 400,
     },
     Model {
+        name: "tail",
+        run: readers::at_the_tail,
+        usual: 1_000,
+    },
+    Model {
         name: "elections",
         run: elections::run,
         usual: 1_000,

@@ -76,7 +76,8 @@ fn transaction(number: i64, leader_epoch: i32) -> Bytes {
     bytes.into()
 }
 
-pub fn run(scene: &Scene) {
+/// A follower with an empty compacted log.
+fn follower(scene: &Scene) -> (Arc<LogDirs>, Arc<Partition>) {
     let mut settings = LogSettings {
         segment_bytes: 1_000,
         index_interval_bytes: 1,
@@ -91,6 +92,11 @@ pub fn run(scene: &Scene) {
     let log = dirs.get_or_create(("t", 0), TOPIC_ID, Choice::FewestLogs, Arc::new(settings), NOW);
     let partition = partition_with(1, log.expect("a new log"));
     partition.follow_metadata(&led_by(2, 1));
+    (dirs, partition)
+}
+
+pub fn run(scene: &Scene) {
+    let (dirs, partition) = follower(scene);
     let ended = Arc::new(AtomicBool::new(false));
     for number in 0..TRANSACTIONS / 2 {
         append(&partition, 1, number, STEP * (number + 1));
@@ -109,7 +115,38 @@ pub fn run(scene: &Scene) {
     reader.join().expect("the reader ends");
 }
 
+/// A reader that keeps up gets its position in the file from the log's tail. That segment is closed and compacted meanwhile.
+pub fn at_the_tail(scene: &Scene) {
+    let (dirs, partition) = follower(scene);
+    for number in 0..2 {
+        append_to_active(&partition, 1, number, STEP * (number + 1));
+    }
+    // Compaction keeps this record, and removes those before it.
+    let latest = 2 * STEP - 2;
+    let readers = [(); 4].map(|()| {
+        let partition = partition.clone();
+        shuttle::thread::spawn(move || {
+            let answer = partition.read(&at(latest)).expect("the offset is in the log");
+            let mut seen = BTreeSet::new();
+            take(&answer, latest, &mut seen);
+            assert_eq!(seen, [latest].into());
+        })
+    });
+    partition.log().roll(NOW).expect("a log that works");
+    let dirty = dirs.grab_dirtiest(&dirs.cleanable(), NOW).expect("a dirty log");
+    dirty.clean(&LIMITS, &Free, NOW).expect("a log that works");
+    for reader in readers {
+        reader.join().expect("the reader ends");
+    }
+}
+
 fn append(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {
+    append_to_active(partition, epoch, number, high_watermark);
+    // Rolls the log, because compaction merges several small segments into one.
+    partition.log().roll(NOW).expect("a log that works");
+}
+
+fn append_to_active(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {
     let fetched = Fetched {
         records: transaction(number, epoch),
         high_watermark,
@@ -119,8 +156,6 @@ fn append(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {
     partition
         .append_fetched(epoch, &fetched, NOW)
         .expect("it follows in this epoch");
-    // Rolls the log, because compaction merges several small segments into one.
-    partition.log().roll(NOW).expect("a log that works");
 }
 
 /// Simulates a leader that dies before all of its records are committed. The next leader writes other records at the

@@ -46,11 +46,12 @@ impl Log {
             list.pop();
             active.remove()?;
         }
-        list.push(Arc::new(segment));
+        let segment = Arc::new(segment);
+        list.push(segment.clone());
         self.set_segments(list);
         writer.active_since = now;
         writer.folder_changed = true;
-        self.tail().reset(base, base, 0);
+        self.tail().reset(base, segment, 0);
         if let Some(kept) = &self.place.kept {
             kept.sealed.notify_one();
         }
@@ -163,7 +164,7 @@ impl Log {
     pub fn flush_due(&self, now: Timestamp) -> Option<Offset> {
         let (end, active) = {
             let tail = self.tail();
-            (tail.end_offset, tail.segment)
+            (tail.end_offset, tail.segment.base_offset)
         };
         let due = if self.has_waited_for_flush(now) { end } else { active };
         (due > self.recovery_point()).then_some(due)

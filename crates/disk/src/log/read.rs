@@ -203,13 +203,13 @@ impl Log {
     ) -> Result<Option<LogSlice>, ReadError> {
         if let (Some(first), Some(limit)) = (view.first, view.limit) {
             let segments = self.segments();
-            if let Some(active) = segments
-                .iter()
-                .rev()
-                .find(|segment| segment.base_offset == view.segment)
-            {
-                let wanted = ReadLimits { budget, limit };
-                let range = wanted.range(active, first)?;
+            if segments.iter().rev().any(|segment| Arc::ptr_eq(segment, &view.segment)) {
+                let wanted = ReadLimits {
+                    budget,
+                    limit,
+                    cuts: view.cuts,
+                };
+                let range = wanted.range(&view.segment, first)?;
                 return Ok(Some(LogSlice::new(range, first.base_offset, segments)));
             }
         }
@@ -276,7 +276,8 @@ impl Log {
         };
         View {
             end: tail.end_offset,
-            segment: tail.segment,
+            segment: tail.segment.clone(),
+            cuts: tail.segment.cut_count(),
             size: tail.size,
             first: tail.find(from),
             limit,
@@ -297,10 +298,10 @@ impl Log {
             if segment.base_offset >= up_to {
                 break;
             }
-            let size = if segment.base_offset == view.segment {
-                view.size
+            let (cuts, size) = if Arc::ptr_eq(segment, &view.segment) {
+                (view.cuts, view.size)
             } else {
-                segment.size()
+                (segment.cut_count(), segment.size())
             };
             if is_damaged(segment, from) {
                 return Err(ReadError::Corrupt);
@@ -322,7 +323,7 @@ impl Log {
             } else {
                 self.position_of(segment, up_to, size)?
             };
-            let wanted = ReadLimits { budget, limit };
+            let wanted = ReadLimits { budget, limit, cuts };
             let range = wanted.range(segment, known(position, &header))?;
             return Ok(Some(LogSlice::new(range, header.base_offset, segments)));
         }
@@ -343,8 +344,10 @@ impl Log {
 /// A consistent snapshot of the log's tail for one read.
 struct View {
     end: Offset,
-    /// Base offset of the active segment.
-    segment: Offset,
+    /// The active segment. It may have been closed and compacted by the time that it is read.
+    segment: Arc<Segment>,
+    /// How often it had been truncated.
+    cuts: u32,
     /// Its readable size.
     size: u64,
     /// The batch that holds the first wanted offset, if it is one of the latest.
@@ -381,6 +384,8 @@ struct ReadLimits {
     budget: ByteBudget,
     /// Position in the file at which the read must end.
     limit: u64,
+    /// How often the segment had been truncated before the positions were looked up.
+    cuts: u32,
 }
 
 impl ReadLimits {
@@ -399,7 +404,7 @@ impl ReadLimits {
             }
         }
         (end > first.position)
-            .then(|| segment.range(first.position, end))
+            .then(|| segment.range(first.position, end, self.cuts))
             .transpose()
     }
 }

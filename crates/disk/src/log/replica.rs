@@ -284,10 +284,8 @@ impl Log {
     /// Builds the log from files that are already in order, and registers it in the extents file of its log dir.
     pub(crate) fn begin(place: LogLocation, folder: Arc<Folder>, from: Beginning) -> Log {
         let name = format!("{}-{}", place.topic, place.partition);
-        let active = from
-            .segments
-            .last()
-            .map_or((from.end_offset, 0), |last| (last.base_offset, last.size()));
+        let empty = || Arc::new(Segment::new(&folder, from.end_offset, 0, &place.pool));
+        let active = from.segments.last().cloned().unwrap_or_else(empty);
         // DeleteRecords may have removed the beginning of an open transaction, so the offset is never below the log
         // start.
         let unstable = from
@@ -314,7 +312,7 @@ impl Log {
             settings: RwLock::new(from.settings),
             writer: Mutex::new(writer),
             segments: RwLock::new(Arc::from(from.segments)),
-            tail: Mutex::new(Tail::new(from.end_offset, active.0, active.1)),
+            tail: Mutex::new(Tail::new(from.end_offset, active.clone(), active.size())),
             epochs: RwLock::new(from.epochs),
             epochs_unwritten: AtomicBool::new(false),
             log_start: AtomicI64::new(from.log_start),

@@ -1,17 +1,18 @@
 //! The visible end of a log: up to where readers may read, and the positions of the latest batches.
 
+use crate::storage::segment::Segment;
 use ottla_base::types::Offset;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Number of batches whose positions are remembered, so that consumers that keep up need no index lookup.
 const REMEMBERED: usize = 32;
 
 /// The end of a log as readers see it.
-#[derive(Debug)]
 pub struct Tail {
     pub end_offset: Offset,
-    /// Base offset of the active segment.
-    pub segment: Offset,
+    /// The active segment. Its base offset would not identify it, because compaction may give that to another segment later.
+    pub segment: Arc<Segment>,
     /// Number of bytes of the active segment that may be read.
     pub size: u64,
     recent: VecDeque<RecentBatch>,
@@ -34,7 +35,7 @@ pub struct TailPosition {
 }
 
 impl Tail {
-    pub fn new(end_offset: Offset, segment: Offset, size: u64) -> Tail {
+    pub fn new(end_offset: Offset, segment: Arc<Segment>, size: u64) -> Tail {
         Tail {
             end_offset,
             segment,
@@ -61,7 +62,7 @@ impl Tail {
     }
 
     /// Starts anew after the log got a new active segment or was truncated.
-    pub fn reset(&mut self, end_offset: Offset, segment: Offset, size: u64) {
+    pub fn reset(&mut self, end_offset: Offset, segment: Arc<Segment>, size: u64) {
         *self = Tail::new(end_offset, segment, size);
     }
 
@@ -87,10 +88,14 @@ impl Tail {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::file_pool::FilePool;
+    use crate::storage::folder::Folder;
 
     #[test]
     fn only_the_positions_of_the_latest_batches_are_kept_in_memory() {
-        let mut tail = Tail::new(10, 0, 500);
+        let folder = Arc::new(Folder::new("unused".into()));
+        let segment = Segment::new(&folder, 0, 500, &FilePool::new(1));
+        let mut tail = Tail::new(10, Arc::new(segment), 500);
         assert_eq!(tail.find(9), None);
         for batch in 0..40 {
             tail.advance(10 + batch * 2, 12 + batch * 2, 100);

@@ -175,7 +175,7 @@ impl Log {
         // Damage that covers removed offsets is cut off, too.
         let damaged = last.damage().into_iter().filter(|damage| damage.next_offset > offset);
         let position = damaged.map(|damage| damage.from).fold(position, u64::min);
-        self.tail().reset(end, last.base_offset, position);
+        self.tail().reset(end, last.clone(), position);
         self.set_segments(segments.iter().take(kept).cloned().collect());
         // The later segments go first. Otherwise a crash would leave a gap before them.
         self.remove_for_good(segments.get(kept..).unwrap_or_default())?;
@@ -278,8 +278,9 @@ impl Log {
         if offset > 0 || self.log_start() > 0 {
             start::keep(&self.folder, &self.place, offset)?;
         }
-        self.set_segments(vec![Arc::new(segment)]);
-        self.tail().reset(offset, offset, 0);
+        let segment = Arc::new(segment);
+        self.set_segments(vec![segment.clone()]);
+        self.tail().reset(offset, segment, 0);
         {
             let mut epochs = self.epochs_mut();
             epochs.clear();

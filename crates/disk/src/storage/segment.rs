@@ -465,15 +465,20 @@ impl Segment {
     }
 
     /// Bytes `from..to` of the `.log` file. Opens the file now, because an error can no longer be reported once the
-    /// response is being sent.
-    pub fn range(self: &Arc<Segment>, from: u64, to: u64) -> io::Result<FileRange> {
+    /// response is being sent. `cuts` is the `cut_count` from before these positions were looked up.
+    pub fn range(self: &Arc<Segment>, from: u64, to: u64, cuts: u32) -> io::Result<FileRange> {
         self.file()?;
         Ok(FileRange {
             source: self.clone(),
             position: from,
             length: u32::try_from(to.saturating_sub(from)).unwrap_or(u32::MAX),
-            cuts: self.cuts.count(),
+            cuts,
         })
+    }
+
+    /// How often this process has truncated the segment.
+    pub fn cut_count(&self) -> u32 {
+        self.cuts.count()
     }
 
     /// Byte ranges in which recovery found no valid batches.
