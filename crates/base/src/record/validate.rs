@@ -87,6 +87,17 @@ impl Accepted {
     pub fn size(&self) -> u32 {
         (HEADER_SIZE + self.body.len()) as u32
     }
+
+    /// Raises the append time to `earliest`, if the batch has one that is a little earlier. If it is much earlier, the clock was set back.
+    pub fn append_not_before(&mut self, earliest: Timestamp) {
+        const LONGEST_VALIDATION_MS: i64 = 30_000;
+        let shortly_before = earliest.saturating_sub(LONGEST_VALIDATION_MS)..earliest;
+        if self.append_time.is_some_and(|time| shortly_before.contains(&time)) {
+            let old = self.header;
+            (self.append_time, self.header.max_timestamp) = (Some(earliest), earliest);
+            self.header.crc = crc_with_new_fields(&old, &self.header, self.body.len());
+        }
+    }
 }
 
 /// Checks the records of a Produce request before any partition is looked up.

@@ -124,11 +124,14 @@ impl Log {
     fn append_accepted(
         &self,
         writer: &mut Writer,
-        accepted: Accepted,
+        mut accepted: Accepted,
         how: &How,
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
+        // The time was read before the validation, and other batches may have been appended since.
+        accepted.append_not_before(writer.append_time);
+        writer.append_time = accepted.append_time.unwrap_or(writer.append_time);
         // The checksum does not cover these two fields, so it stays valid.
         let mut header = accepted.header;
         header.base_offset = self.end_offset();

@@ -178,6 +178,8 @@ pub(crate) struct Writer {
     /// When the active segment was created. `segment.ms` counts from here until the first record with a timestamp is
     /// written.
     pub active_since: Timestamp,
+    /// The latest timestamp that a batch has got for LogAppendTime.
+    pub append_time: Timestamp,
     /// Offset of the latest producer snapshot, so that the same one is not written twice.
     pub last_snapshot: Offset,
     /// Files to delete, each with the time at which it may go.
@@ -295,6 +297,7 @@ impl Log {
         let writer = Writer {
             producers: from.producers,
             active_since: from.now,
+            append_time: Timestamp::MIN,
             last_snapshot: from.last_snapshot,
             set_aside: Vec::new(),
             folder_changed: true,

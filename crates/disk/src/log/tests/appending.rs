@@ -31,6 +31,19 @@ fn appended_batches_get_their_offsets_and_leader_epoch() {
 }
 
 #[test]
+fn the_append_time_goes_back_only_if_the_clock_is_set_back() {
+    let world = World::with(|settings| settings.batches.log_append_time = true);
+    let hour_ago = NOW - 3_600_000;
+    for (read_at, expected) in [(NOW, NOW), (NOW - 5, NOW), (NOW + 1, NOW + 1), (hour_ago, hour_ago)] {
+        let appended = world.log.append(&batch(&[0], 10), &How::client(0), read_at).unwrap();
+        assert_eq!(appended.append_time, Some(expected));
+        let stored = world.all_batches().pop().unwrap();
+        let stored = batches(&stored).next().unwrap();
+        assert!(stored.is_intact() && stored.header.max_timestamp == expected);
+    }
+}
+
+#[test]
 fn a_read_starts_with_the_batch_of_its_offset_and_respects_its_limits() {
     let world = World::new();
     let size = batch(&[NOW, NOW], 10).len() as u32;
