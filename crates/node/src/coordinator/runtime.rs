@@ -99,6 +99,20 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     /// is committed.
     pub async fn run(self: &Arc<Self>, partition: PartitionId, command: M::Command) -> Result<M::Reply, ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
+        self.run_in(shard, command).await
+    }
+
+    /// Like `run`, but also returns the leader epoch of the coordinator that has replied. There may be a newer one by then.
+    pub async fn run_with_epoch(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        command: M::Command,
+    ) -> Result<(LeaderEpoch, M::Reply), ErrorCode> {
+        let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
+        Ok((shard.epoch, self.run_in(shard, command).await?))
+    }
+
+    async fn run_in(self: &Arc<Self>, shard: Arc<Shard<M>>, command: M::Command) -> Result<M::Reply, ErrorCode> {
         let can_commit = shard.partition.has_enough_in_sync();
         // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
         // again.

@@ -111,10 +111,8 @@ impl TransactionCoordinators {
         if self.holds_back.load(Ordering::Acquire) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        let coordinators = &self.topic.coordinators;
-        let reply = coordinators.run(partition, command).await?;
-        let epoch = coordinators.epoch(partition).ok_or(ErrorCode::NotCoordinator)?;
-        Ok((epoch, reply))
+        // A marker with the epoch of a later coordinator would not be fenced, and could end the producer's next transaction.
+        self.topic.coordinators.run_with_epoch(partition, command).await
     }
 
     /// Adds partitions to a transaction, or only verifies that they belong to it. Called for brokers that ask on behalf

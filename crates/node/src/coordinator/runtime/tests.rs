@@ -244,6 +244,18 @@ async fn concurrent_commands_share_a_batch_unless_the_linger_time_is_zero() {
 }
 
 #[tokio::test]
+async fn a_reply_that_is_picked_up_late_has_the_epoch_of_its_own_coordinator() {
+    let scene = Scene::with(Linger::of_ms(1)).await;
+    let mut asking = pin!(scene.coordinators.run_with_epoch(0, Ask::Add(1, 0)));
+    let first = std::future::poll_fn(|cx| Poll::Ready(asking.as_mut().poll(cx))).await;
+    assert!(first.is_pending());
+    assert_eq!(scene.total().await, 1);
+    scene.lead(2);
+    scene.coordinators.elected(scene.partition.clone(), 2);
+    assert_eq!(asking.await, Ok((1, 1)));
+}
+
+#[tokio::test]
 async fn answers_wait_until_their_records_are_appended() {
     let scene = Scene::with(FOR_EVER).await;
     let answers = vec![scene.ask(Ask::Add(1, 0)).await, scene.ask(Ask::Total).await];
