@@ -49,6 +49,16 @@ const MODELS: &[Model] = &[
         usual: 1_000,
     },
     Model {
+        name: "start",
+        run: readers::at_the_start,
+        usual: 1_000,
+    },
+    Model {
+        name: "timestamps",
+        run: readers::largest_timestamp,
+        usual: 1_000,
+    },
+    Model {
         name: "elections",
         run: elections::run,
         usual: 1_000,

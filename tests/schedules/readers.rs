@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::control::{ControlType, EndMarker};
 use ottla_base::record::{BatchBuilder, BatchSpec, batches};
-use ottla_disk::log::{Brake, Choice, CleanerLimits, LogDirs, LogSettings};
+use ottla_disk::log::{Brake, Choice, CleanerLimits, How, LogDirs, LogSettings};
 use ottla_disk::storage::file_pool::FilePool;
 use ottla_node::replication::following::Fetched;
 use ottla_node::replication::partition::{Partition, Reading, Upto};
@@ -138,6 +138,43 @@ pub fn at_the_tail(scene: &Scene) {
     for reader in readers {
         reader.join().expect("the reader ends");
     }
+}
+
+/// Retention deletes the segment that is being read. The reader must get an error, and not the records of the next segment.
+pub fn at_the_start(scene: &Scene) {
+    let (_dirs, partition) = follower(scene);
+    for number in 0..2 {
+        append(&partition, 1, number, STEP * (number + 1));
+    }
+    let readers = [(); 4].map(|()| {
+        let log = partition.log();
+        shuttle::thread::spawn(move || {
+            if let Ok(slice) = log.read(0, 100, true, 2 * STEP) {
+                assert_eq!(slice.first_offset, 0);
+            }
+        })
+    });
+    partition.log().advance_log_start(STEP).expect("a log that works");
+    assert_eq!(partition.log().apply_retention(NOW).expect("a log that works"), 1);
+    for reader in readers {
+        reader.join().expect("the reader ends");
+    }
+}
+
+/// A search for the largest timestamp finds a record, although larger ones are appended meanwhile.
+pub fn largest_timestamp(scene: &Scene) {
+    let log = scene.partition(1, LogSettings::default()).log();
+    let append = |timestamp| {
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.push(timestamp, None, None, &[]);
+        let appended = log.append(&batch.finish(Compression::NONE), &How::client(0), NOW);
+        appended.expect("a log that works");
+    };
+    append(NOW);
+    let searched = log.clone();
+    let searching = shuttle::thread::spawn(move || searched.max_timestamp_offset());
+    (NOW + 1..NOW + 4).for_each(append);
+    assert!(matches!(searching.join(), Ok(Ok(Some(_)))));
 }
 
 fn append(partition: &Partition, epoch: i32, number: i64, high_watermark: i64) {

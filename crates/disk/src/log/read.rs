@@ -183,8 +183,8 @@ impl Log {
             },
         ) {
             // Retention may have removed the records meanwhile. It moves the log start offset before it removes any
-            // file.
-            Err(_) | Ok(None) if from < self.log_start() => Err(ReadError::OutOfRange {
+            // segment. Records from the next segment would look as if they followed a gap.
+            _ if from < self.log_start() => Err(ReadError::OutOfRange {
                 log_start: self.log_start(),
                 end: view.end,
             }),

@@ -5,6 +5,7 @@ use crate::log::replica::Log;
 use crate::storage::positioned::read_at_most;
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::Segment;
+use crate::storage::time_index::TimeEntry;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::record::reader::skim;
@@ -48,18 +49,18 @@ impl Log {
     /// The record with the largest timestamp. If several have it, the first one.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimedOffset>, ReadError> {
         let segments = self.segments();
-        let mut best: Option<(Timestamp, &Arc<Segment>)> = None;
+        let mut best: Option<(TimeEntry, &Arc<Segment>)> = None;
         for segment in segments.iter() {
-            let largest = segment.largest()?.timestamp;
-            if best.is_none_or(|(known, _)| largest > known) {
+            let largest = segment.largest()?;
+            if best.is_none_or(|(known, _)| largest.timestamp > known.timestamp) {
                 best = Some((largest, segment));
             }
         }
-        let Some((largest, segment)) = best.filter(|(largest, _)| *largest >= 0) else {
+        let Some((entry, segment)) = best.filter(|(entry, _)| entry.timestamp >= 0) else {
             // No record has a timestamp, so all of them have the largest one.
             return self.offset_for_timestamp(NO_TIMESTAMP);
         };
-        let from = segment.largest()?.offset;
+        let (largest, from) = (entry.timestamp, entry.offset);
         let wanted = |header: &BatchHeader| header.max_timestamp == largest;
         self.first_record(segment, from, wanted, |timestamp, _| timestamp == largest)
     }

@@ -695,10 +695,11 @@ impl Segment {
 
     /// Removes all batches from `position` on. The first of them begins at `offset`.
     pub fn truncate(&self, position: u64, offset: Offset) -> io::Result<()> {
+        // A reader that has counted this cut must not get the old size.
+        self.size.store(position, Ordering::Release);
         self.cuts.note(position);
         crash_point::reached();
         self.file()?.set_len(position)?;
-        self.size.store(position, Ordering::Release);
         self.damage.write().retain(|damage| damage.from < position);
         self.index.truncate(position as u32)?;
         self.time_index.truncate(offset)?;
