@@ -271,7 +271,7 @@ impl Node {
             watching.stop().await;
         }
         // Metadata changes and replication end before the logs are closed, so that nothing writes to them any more.
-        self.observing.stop();
+        self.observing.stop().await;
         self.fetchers.stop().await;
         // The other logs are closed even if this fails.
         if let Err(failure) = self.quorum.stop().await {
@@ -279,11 +279,15 @@ impl Node {
         }
         let Some((epoch, flush_timers)) = stopped else { return };
         drop(flush_timers);
-        let (dirs, now) = (
-            self.services.partitions.hosting.dirs.clone(),
+        let (hosting, now) = (
+            self.services.partitions.hosting.clone(),
             self.services.process.clock.now(),
         );
-        let closed = system::spawn_blocking(move || dirs.close_clean(epoch, config.recovery_threads(), now));
+        let closed = system::spawn_blocking(move || {
+            // A large request may still be running on its own thread.
+            hosting.replicas.drop_plans();
+            hosting.dirs.close_clean(epoch, config.recovery_threads(), now)
+        });
         for failed in closed.await.unwrap_or_default() {
             error!(
                 "log dir {} was not closed: {}",

@@ -32,6 +32,7 @@ pub struct Observing {
     hosting: oneshot::Receiver<()>,
     /// The offset of this broker's registration in the metadata log, once the controller has accepted it.
     registered: watch::Sender<Option<Offset>>,
+    stop: oneshot::Sender<()>,
 }
 
 impl Observing {
@@ -49,12 +50,18 @@ impl Observing {
         let listener = Arc::new(Changed::new(services.clone(), fetchers));
         let published = services.metadata.published.clone();
         let preparing = prepare(services, image, registration);
-        let following = async move { observe(observer, listener, &published, preparing, told, unopened).await };
+        let (stop, stopped) = oneshot::channel();
+        let serving = async {
+            let _ = told.send(());
+            let _ = stopped.await;
+        };
+        let following = async move { observe(observer, listener, &published, preparing, serving, unopened).await };
         let task = critical_task::spawn("following the metadata", following);
         Observing {
             task,
             hosting,
             registered,
+            stop,
         }
     }
 
@@ -66,20 +73,22 @@ impl Observing {
         hosting.map_err(|_| "the metadata log ended before the logs were open".into())
     }
 
-    /// Stops applying metadata at once. The last published image stays readable.
-    pub fn stop(self) {
-        self.task.abort();
+    /// Stops applying metadata, once the present changes are applied. They may create or delete logs, so they must not go on while
+    /// the logs are closed. The last published image stays readable.
+    pub async fn stop(self) {
+        drop(self.stop);
+        let _ = self.task.await;
     }
 }
 
 /// Follows the metadata log in two phases. Until `preparing` resolves, changes reach only the configuration and the
-/// published image. After that they also reach partitions, fetchers and coordinators, and `told` gets its message.
+/// published image. After that they also reach partitions, fetchers and coordinators, until `serving` resolves.
 async fn observe(
     mut observer: Observer,
     listener: Arc<Changed>,
     published: &Published,
     preparing: impl Future<Output = Result<(), Failure>>,
-    told: oneshot::Sender<()>,
+    serving: impl Future<Output = ()>,
     unopened: oneshot::Sender<Failure>,
 ) {
     let mut opened = Ok(());
@@ -93,12 +102,8 @@ async fn observe(
     if !goes_on {
         return;
     }
-    let told = async {
-        let _ = told.send(());
-        std::future::pending().await
-    };
     listener.host();
-    observer.run_until(listener, published, told).await;
+    observer.run_until(listener, published, serving).await;
 }
 
 /// Resolves when the partitions may get their roles: the logs are open, and the metadata includes the registration.

@@ -202,6 +202,18 @@ impl Replicas {
         failed.filter(|(topic_id, index)| self.has(*topic_id, *index)).count()
     }
 
+    /// Forgets all plans, and waits for the logs that are being created. After a clean stop, a folder that is half made would count
+    /// as damaged.
+    pub fn drop_plans(&self) {
+        for key in self.planned() {
+            self.settled(key, |found| {
+                if let Some(Held::Planned(_)) = found {
+                    self.held_mut().remove(&key);
+                }
+            });
+        }
+    }
+
     fn planned(&self) -> Vec<Key> {
         let held = self.held();
         let planned = held.iter().filter(|(_, held)| matches!(held, Held::Planned(_)));

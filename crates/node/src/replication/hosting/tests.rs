@@ -128,6 +128,15 @@ async fn the_controller_is_told_of_a_log_that_was_moved_while_the_broker_was_sto
 }
 
 #[tokio::test]
+async fn no_log_is_created_once_the_broker_stops() {
+    let folder = Scratch::make().unwrap();
+    let broker = Broker::serve_with(open(&folder, &[("one", ONE)]), only_replica(ONE));
+    broker.hosting.replicas.drop_plans();
+    broker.hosting.replicas.make_planned(|| true);
+    assert!(!folder.path().join("one/t-0").exists());
+}
+
+#[tokio::test]
 async fn a_log_may_be_outdated_if_the_log_dir_on_record_is_gone() {
     let folder = Scratch::make().unwrap();
     let broker = Broker::start(&folder, &[("one", ONE)], ONE);
