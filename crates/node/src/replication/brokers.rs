@@ -28,6 +28,7 @@ pub struct Brokers {
     /// lagging.
     longest_lag_ms: AtomicI64,
     can_report_log_dirs: AtomicBool,
+    elr_enabled: AtomicBool,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
@@ -52,6 +53,7 @@ impl Brokers {
             registered: Mutex::default(),
             longest_lag_ms: AtomicI64::new(i64::MAX),
             can_report_log_dirs: AtomicBool::new(true),
+            elr_enabled: AtomicBool::new(true),
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
@@ -85,6 +87,15 @@ impl Brokers {
     /// it does so by reporting its log dir as lost.
     pub(crate) fn can_report_log_dirs(&self) -> bool {
         self.can_report_log_dirs.load(Ordering::Relaxed)
+    }
+
+    /// Whether the cluster uses eligible leader replicas.
+    pub(crate) fn elr_enabled(&self) -> bool {
+        self.elr_enabled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_elr_enabled(&self, is_enabled: bool) {
+        self.elr_enabled.store(is_enabled, Ordering::Relaxed);
     }
 
     pub(crate) fn set_metadata_version(&self, version: Option<MetadataVersion>) {

@@ -523,6 +523,7 @@ impl Hosting {
         let broker = live.current();
         self.brokers.set_longest_lag(broker.replica_lag_time_max_ms());
         self.brokers.set_metadata_version(image.metadata_version());
+        self.brokers.set_elr_enabled(image.elr_enabled());
         self.brokers.throttles.follow(self.node_id, image, changes, broker);
         // Brokers come before partitions, because partition leaders use the list of active brokers.
         if !changes.brokers.is_empty() {

@@ -41,6 +41,7 @@ impl Partition {
         Terms {
             longest_lag_ms: self.brokers.longest_lag_ms(),
             min_isr: settings.min_insync_replicas,
+            elr_enabled: self.brokers.elr_enabled(),
         }
     }
 

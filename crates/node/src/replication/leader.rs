@@ -154,11 +154,12 @@ pub struct IsrProposal {
     pub isr: Vec<(NodeId, i64)>,
 }
 
-/// `replica.lag.time.max.ms` and `min.insync.replicas`.
+/// `replica.lag.time.max.ms`, `min.insync.replicas`, and whether the cluster uses eligible leader replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms {
     pub longest_lag_ms: i64,
     pub min_isr: usize,
+    pub elr_enabled: bool,
 }
 
 impl Leader {
@@ -468,7 +469,7 @@ impl Leader {
     fn needed(&self, terms: Terms) -> usize {
         // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
         // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
-        let least = if self.has_eligible { 2 } else { 0 };
+        let least = if self.has_eligible && terms.elr_enabled { 2 } else { 0 };
         terms.min_isr.max(least).min(self.followers.len() + 1)
     }
 

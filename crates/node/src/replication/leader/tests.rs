@@ -5,6 +5,7 @@ const LAG: i64 = 30_000;
 const TERMS: Terms = Terms {
     longest_lag_ms: LAG,
     min_isr: 1,
+    elr_enabled: true,
 };
 
 /// Broker 1 leads from offset 100 on; 2 and 3 follow. Each broker's epoch is ten times its id.
@@ -78,6 +79,12 @@ fn a_leader_does_not_commit_alone_while_another_replica_is_eligible() {
     world.leader.update(&with_eligible, world.now);
     assert_eq!(world.committed(), None);
     assert!(world.leader.check_enough_in_sync(TERMS).is_err());
+    // Kafka's controller keeps the list when the feature is turned off.
+    let turned_off = Terms {
+        elr_enabled: false,
+        ..TERMS
+    };
+    assert!(world.leader.check_enough_in_sync(turned_off).is_ok());
     world.leader.update(&known(&[1], 2), world.now);
     assert_eq!(world.committed(), Some(100));
 }
