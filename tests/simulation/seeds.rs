@@ -13,9 +13,8 @@ use std::time::{Duration, Instant};
 const TWICE: u64 = 3;
 
 /// Rules in `ottla_base::system::rules` that can be switched off.
-const RULES: [&str; 11] = [
+const RULES: [&str; 10] = [
     "WaitForReplicas",
-    "CheckBrokerEpochs",
     "HideUncommitted",
     "CutByEpoch",
     "SyncMetadata",
@@ -39,6 +38,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
 ];
 /// Rules that random faults violate too rarely, each with the story that shows the effect.
 const RULES_OF_STORIES: &[(&str, &str)] = &[
+    ("CheckBrokerEpochs", "isr-change-is-repeated"),
     ("TakeBackInHandover", "election-interrupts-handover"),
     ("RefuseCutRanges", "log-is-copied-under-a-response"),
     ("ProbeIdleDisks", "idle-disk-dies"),
