@@ -256,10 +256,12 @@ impl Consumer {
         let coordinator = member.coordinator.clone();
         let mut client = ended.unwrap_or_else(|| self.client.another());
         self.committing.spawn(async move {
-            // If this commit fails, the next one includes its offsets. The heartbeats notice if the coordinator has moved.
+            // If this commit fails, the next one includes its offsets.
             if let Ok(node) = coordinator.find(&mut client).await {
-                let _: Result<OffsetCommitResponse, _> =
-                    client.ask_leader(NEWEST, "offsetCommit", node, &request).await;
+                let answer = client.ask_leader(NEWEST, "offsetCommit", node, &request).await;
+                if !answer.is_ok_and(|answer| is_from_coordinator(&answer)) {
+                    coordinator.forget();
+                }
             }
             client
         });
@@ -295,4 +297,9 @@ impl Consumer {
             ..OffsetCommitRequest::default()
         })
     }
+}
+
+fn is_from_coordinator(answer: &OffsetCommitResponse) -> bool {
+    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.all(|partition| partition.error_code != ErrorCode::NotCoordinator.code())
 }
