@@ -85,6 +85,10 @@ fn find(
 ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
     let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = partitions.replicas.find(image, id, asked.partition)?;
-    partition.check_leadership(asked.current_leader_epoch)?;
-    Ok(partition.epoch_end(asked.leader_epoch))
+    let role = partition.check_leadership(asked.current_leader_epoch)?;
+    let found = partition.epoch_end(asked.leader_epoch);
+    // A new follower may have truncated its log meanwhile.
+    (partition.role() == role)
+        .then_some(found)
+        .ok_or(ErrorCode::NotLeaderOrFollower)
 }

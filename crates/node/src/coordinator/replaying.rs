@@ -75,7 +75,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     partition
         .settle_flush()
         .map_err(|rejection| rejection.message.to_string())?;
-    let end = log.end_offset();
+    let (role, end) = (partition.role(), log.end_offset());
     let mut next = log.log_start();
     // The producers with pending records, and the offset of the first one.
     let mut open: BTreeMap<ProducerId, Offset> = BTreeMap::new();
@@ -122,6 +122,10 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             }
         }
         if next == before {
+            if partition.role() != role {
+                // A follower may have truncated the log, which is no damage.
+                return Err("its leader has changed".into());
+            }
             // Skips the damage. Otherwise loading would fail forever, and with it every group or transaction in this
             // partition.
             next = skip_damage(partition, &log, before)?;

@@ -529,8 +529,12 @@ impl Partition {
             answer.diverging_epoch = diverging;
             return Ok(answer);
         }
-        let upto = offset_upto(&log, reading.upto);
+        let upto = reading.upto.offset_in(&log);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
+        // If this replica has truncated its log as a new follower meanwhile, OFFSET_OUT_OF_RANGE would reset the consumer's position.
+        if slice.is_err() && self.role() != role {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
         let is_damaged = |range| match reading.follower {
             // It would take a wrong base offset for a gap.
@@ -578,7 +582,7 @@ impl Partition {
     /// Whether a reader may read beyond the segment that holds this offset.
     pub fn is_in_older_segment(&self, offset: Offset, upto: Upto) -> bool {
         let log = self.log();
-        offset < log.segment_start(offset_upto(&log, upto))
+        offset < log.segment_start(upto.offset_in(&log))
     }
 
     /// Offsets for a fetch response without records.
@@ -627,7 +631,7 @@ impl Partition {
 
     /// The first offset that a reader with this limit may not see.
     pub fn upto(&self, upto: Upto) -> Offset {
-        offset_upto(&self.log(), upto)
+        upto.offset_in(&self.log())
     }
 
     /// The log start offset, for ListOffsets.
@@ -694,12 +698,16 @@ fn offsets_of(log: &Log) -> PartitionData {
     }
 }
 
-fn offset_upto(log: &Log, upto: Upto) -> Offset {
-    match upto {
-        Upto::LogEnd => log.end_offset(),
-        _ if !holds(Rule::HideUncommitted) => log.end_offset(),
-        Upto::HighWatermark => log.high_watermark(),
-        Upto::LastStableOffset => log.last_stable_offset(),
+impl Upto {
+    /// The first offset that the reader may not see. Ask the same log that is read: after a move to another log dir, the old one
+    /// does not learn how its open transactions end.
+    pub fn offset_in(self, log: &Log) -> Offset {
+        match self {
+            Upto::LogEnd => log.end_offset(),
+            _ if !holds(Rule::HideUncommitted) => log.end_offset(),
+            Upto::HighWatermark => log.high_watermark(),
+            Upto::LastStableOffset => log.last_stable_offset(),
+        }
     }
 }
 

@@ -177,8 +177,8 @@ impl LetterWriter {
 
     /// The contents of those letters whose records are in one batch with the first. `None` if it cannot be read any more.
     fn read(&self, letters: &[DeadLetter]) -> Option<BTreeMap<Offset, Content>> {
-        let (replica, first) = (&self.partition.replica, letters.first()?.offset);
-        let slice = replica.log().read(first, 1, true, replica.upto(Upto::HighWatermark));
+        let (log, first) = (self.partition.replica.log(), letters.first()?.offset);
+        let slice = log.read(first, 1, true, Upto::HighWatermark.offset_in(&log));
         let (bytes, mut contents) = (slice.ok()?.bytes().ok()?, BTreeMap::new());
         let batch = batches(&bytes).next().filter(|batch| batch.is_intact())?;
         // Compaction may have removed some of them.

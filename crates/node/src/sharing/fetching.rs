@@ -129,7 +129,7 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     let Ok(log) = lease.replica.log_for_clients() else {
         return Ok(Attempt::Nothing);
     };
-    let upto = lease.replica.upto(limits.upto());
+    let upto = limits.upto().offset_in(&log);
     let failed = |error| lease.replica.read_failed(error, wanted.start);
     let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
         Ok(slice) => slice,
