@@ -165,12 +165,13 @@ impl FoundFolder {
         }
     }
 
-    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process ended.
-    fn has_other_size(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
-        let Some(had) = self.extent_at_stop(key, topic_id) else {
-            return Ok(false);
-        };
+    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process ended, or
+    /// nothing at all shows that its records belong to this topic.
+    fn lacks_proof(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
+        let Some(had) = self.extent_at_stop(key, topic_id) else {
+            return Ok(bytes > 0 && !self.checkpoints.topic_ids.contains_key(key));
+        };
         // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
         let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;
         Ok(bytes != had.bytes && !has_last_write)
@@ -602,7 +603,7 @@ impl LogDirs {
         let is_alone = || !catalogue.is_replicated(&found.topic, found.partition);
         if let Some(id) = known
             && told.is_none()
-            && (found.had_other_topic(&key, id) || (is_alone() && found.has_other_size(&key, id)?))
+            && (found.had_other_topic(&key, id) || (is_alone() && found.lacks_proof(&key, id)?))
         {
             known = None;
         }
