@@ -585,7 +585,11 @@ impl Opening<'_> {
             return Ok((!is_whole).then_some(last));
         }
         let flushed = segment_of(segments, self.how.recovery_point);
-        if !self.how.replicated || self.how.extent_at_stop.is_some() {
+        if !self.how.replicated {
+            return Ok(Some(flushed));
+        }
+        let flushed = self.first_recently_damaged(segments, flushed)?.unwrap_or(flushed);
+        if self.how.extent_at_stop.is_some() {
             return Ok(Some(flushed));
         }
         let shortened = self.first_shortened(segments.get(..=flushed).unwrap_or(segments))?;

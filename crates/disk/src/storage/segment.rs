@@ -481,6 +481,18 @@ impl Segment {
         self.cuts.count()
     }
 
+    /// Reads the whole file, and returns whether it consists of batches with correct checksums.
+    pub fn is_intact(&self) -> io::Result<bool> {
+        let file = self.file()?;
+        let mut scan = Scan::new(&file, 0, self.size(), self.base_offset, LARGE_WINDOW);
+        loop {
+            match scan.advance()? {
+                Scanned::Batch { position, header } if scan.is_intact(position, &header)? => {}
+                scanned => return Ok(scanned == Scanned::End),
+            }
+        }
+    }
+
     /// Byte ranges in which recovery found no valid batches.
     pub fn damage(&self) -> Vec<Damage> {
         self.damage.read().clone()

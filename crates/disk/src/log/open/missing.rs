@@ -15,6 +15,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// After a crash, flushed segments are verified if they were written this shortly before the log's last write.
+const RECENT_MS: i64 = 600_000;
+/// The limit for these segments of one log, so that the start stays fast.
+const MOST_RECENT_BYTES: u64 = 32 << 20;
+
 impl Opening<'_> {
     /// Whether the log has fewer bytes than when the last process ended.
     pub(super) fn has_shrunk(&self, bytes: u64) -> bool {
@@ -177,6 +182,32 @@ impl Opening<'_> {
         };
         self.warn(format!("a batch header is damaged at or after offset {offset}"));
         self.doubt(offset..offset)
+    }
+
+    /// Index of the first damaged one among the latest segments before `flushed`. They were flushed, but a disk with a write cache
+    /// may lose pages all the same, and a follower would otherwise not notice that until it leads.
+    pub(super) fn first_recently_damaged(
+        &mut self,
+        segments: &[Arc<Segment>],
+        flushed: usize,
+    ) -> io::Result<Option<usize>> {
+        let Some(active) = segments.last() else { return Ok(None) };
+        let since = active.modified()?.saturating_sub(RECENT_MS);
+        let (deleted, mut bytes, mut damaged) = (segment_of(segments, self.how.log_start), 0, None);
+        for (index, segment) in segments.iter().enumerate().take(flushed).skip(deleted).rev() {
+            bytes += segment.size();
+            if bytes > MOST_RECENT_BYTES || segment.modified()? < since {
+                break;
+            }
+            match segment.is_intact() {
+                Ok(true) => {}
+                Ok(false) => damaged = Some(index),
+                // See `first_shortened`.
+                Err(error) if limits::is_bad_sector(&error) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(damaged)
     }
 
     /// Index of the first closed segment that ends earlier than it should.

@@ -1069,3 +1069,13 @@ fn retention_waits_until_a_log_with_missing_records_leads_or_follows() {
     world.log.copy_again(NOW).unwrap();
     assert!(world.log.apply_retention(NOW + 2).unwrap() > 0);
 }
+
+#[test]
+fn a_page_that_is_lost_in_a_recently_flushed_segment_is_copied_again_after_a_crash() {
+    for knows_extent in [true, false] {
+        let mut stopped = stopped(false, knows_extent);
+        stopped.known.recovery_point = COUNT;
+        lose_page(&stopped.logs()[1], 1);
+        stopped.follow_a_whole_leader(false, &format!("knows its extent: {knows_extent}"));
+    }
+}
