@@ -25,6 +25,9 @@ use tracing::warn;
 /// Interval of progress messages while the logs are opened.
 const PROGRESS: Duration = Duration::from_secs(10);
 
+/// How long a stop waits for changes that are being applied. One disk that hangs must not keep the logs of the others open.
+const LAST_CHANGES: Duration = Duration::from_secs(20);
+
 /// The task that follows the metadata log.
 pub struct Observing {
     task: JoinHandle<()>,
@@ -75,9 +78,12 @@ impl Observing {
 
     /// Stops applying metadata, once the present changes are applied. They may create or delete logs, so they must not go on while
     /// the logs are closed. The last published image stays readable.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
         drop(self.stop);
-        let _ = self.task.await;
+        if timeout(LAST_CHANGES, &mut self.task).await.is_err() {
+            warn!("The last changes of the metadata take too long; the logs are closed all the same.");
+            self.task.abort();
+        }
     }
 }
 

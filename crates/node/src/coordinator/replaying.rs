@@ -122,7 +122,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             }
         }
         if next == before {
-            if partition.role() != role {
+            if !role.leads || partition.role() != role {
                 // A follower may have truncated the log, which is no damage.
                 return Err("its leader has changed".into());
             }

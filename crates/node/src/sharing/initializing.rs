@@ -43,11 +43,14 @@ impl Sharing {
             };
             let initializing = async {
                 let _reservation = this.reserve(&group).ok()?;
+                // A former coordinator would reset the states of a group that was deleted and created again meanwhile.
+                let term = this.term(&groups, &group);
                 // Another task may have finished since the heartbeat, and consumers may use its states already.
                 let Ok(Reply::SharePartitions(Ok(known))) = tell(PartitionsChange::List).await else {
                     return None;
                 };
-                let (done, failure) = this.initialize_each(&group, &wanted, &known.partitions).await;
+                let each = async { Ok(this.initialize_each(&group, &wanted, &known.partitions).await) };
+                let (done, failure) = term.limit(each).await.ok()?;
                 let _ = tell(PartitionsChange::Initialized(done)).await;
                 if let Some(error) = failure {
                     info!(

@@ -42,8 +42,8 @@ struct State {
     /// `None` while it is loading.
     records: Result<Option<SharePartition>, ShareError>,
     leases: usize,
-    /// Whether no records may be acquired until the state was compared with the stored one.
-    is_unchecked: bool,
+    /// Calls of `check_again` since the last comparison with the stored state began. No records may be acquired while there are any.
+    wanted_checks: u64,
     /// The number of writes that were begun.
     writes: u64,
     /// The time at which the task looks for expired locks, if there are any locks.
@@ -81,7 +81,8 @@ impl Trace {
 
 /// The next step of the task.
 enum Step {
-    Check,
+    /// Compares the state with the stored one, for this many calls of `check_again`.
+    Check(u64),
     /// The change, and the trace that it leaves.
     Write(ShareState, Trace),
     /// Waits for a change, but not beyond this time.
@@ -137,7 +138,7 @@ impl LedPartition {
         let state = State {
             records: Ok(None),
             leases: 1,
-            is_unchecked: false,
+            wanted_checks: 0,
             writes: 0,
             next_expiry: None,
         };
@@ -181,16 +182,16 @@ impl LedPartition {
         Ok(Some(result))
     }
 
-    /// Hands out no more records until the state was compared with the stored one, unless that is being read anyway.
+    /// Hands out no more records until the state was compared with the stored one. A read that is under way does not count,
+    /// because it may have been answered before a reset.
     pub fn check_again(&self) {
-        let state = &mut *self.state.lock();
-        state.is_unchecked = matches!(state.records, Ok(Some(_)));
+        self.state.lock().wanted_checks += 1;
         self.has_work.notify_one();
     }
 
     pub(super) fn is_unchecked(&self) -> bool {
         let state = self.state.lock();
-        state.is_unchecked && state.records.is_ok()
+        state.wanted_checks > 0 && state.records.is_ok()
     }
 
     /// Lets waiting fetches try again.
@@ -294,9 +295,9 @@ impl LedPartition {
         let mut trusted_until = sharing.host.clock.uptime() + SHORT_PAUSE_MS;
         loop {
             match self.next_step(sharing) {
-                Step::Check => {
+                Step::Check(wanted) => {
                     self.check(sharing, stored).await?;
-                    self.state.lock().is_unchecked = false;
+                    self.state.lock().wanted_checks -= wanted;
                     self.wake();
                 }
                 Step::Write(change, trace) => {
@@ -334,8 +335,8 @@ impl LedPartition {
         let Ok(Some(records)) = &mut state.records else {
             return Step::End;
         };
-        if state.is_unchecked {
-            return Step::Check;
+        if state.wanted_checks > 0 {
+            return Step::Check(state.wanted_checks);
         }
         state.next_expiry = records.next_expiry();
         let has_dead_letters = records.has_dead_letters();
