@@ -326,6 +326,10 @@ impl Log {
             Some(Verdict::Fresh(change)) => Some(change),
             Some(Verdict::Duplicate(_)) | None => None,
         };
+        if batch.header.is_control() {
+            // A request from when this replica was the leader may still be under way.
+            writer.producers.verifications.withdraw(batch.header.producer_id);
+        }
         self.guarded(self.write(writer, batch, change, settings, now))
     }
 

@@ -631,6 +631,9 @@ impl Log {
         if let Some(until) = other.uncompared_missing_until() {
             self.guarded(self.note_missing_until(until))?;
         }
+        if other.is_end_unproven() {
+            self.note_unproven_end();
+        }
         if other.may_lack_markers() {
             self.may_lack_markers.store(true, Ordering::Release);
             self.guarded(replace::replace(&self.folder.named(folder::UNCHECKED), &[], false))?;
