@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// After a crash, flushed segments are verified if they were written this shortly before the log's last write.
 const RECENT_MS: i64 = 600_000;
 /// The limit for these segments of one log, so that the start stays fast.
-const MOST_RECENT_BYTES: u64 = 32 << 20;
+const MOST_RECENT_BYTES: u64 = 16 << 20;
 
 impl Opening<'_> {
     /// Whether the log has fewer bytes than when the last process ended.
