@@ -54,6 +54,11 @@ const MODELS: &[Model] = &[
         usual: 1_000,
     },
     Model {
+        name: "deposed",
+        run: readers::at_a_deposed_leader,
+        usual: 1_000,
+    },
+    Model {
         name: "timestamps",
         run: readers::largest_timestamp,
         usual: 1_000,

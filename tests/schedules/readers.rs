@@ -161,6 +161,29 @@ pub fn at_the_start(scene: &Scene) {
     }
 }
 
+/// A leader steps aside, and cuts off an ABORT marker in order to copy it again. Its readers must not take that transaction for committed.
+pub fn at_a_deposed_leader(scene: &Scene) {
+    let (_dirs, partition) = follower(scene);
+    append_to_active(&partition, 1, 0, STEP);
+    partition.follow_metadata(&led_by(1, 2));
+    let readers = [(); 4].map(|()| {
+        let partition = partition.clone();
+        shuttle::thread::spawn(move || {
+            if let Ok(answer) = partition.read(&Reading {
+                any_replica: false,
+                ..at(0)
+            }) {
+                take(&answer, 0, &mut BTreeSet::new());
+            }
+        })
+    });
+    partition.follow_metadata(&led_by(2, 3));
+    partition.log().truncate_to(STEP - 1, NOW).expect("a log that works");
+    for reader in readers {
+        reader.join().expect("the reader ends");
+    }
+}
+
 /// A search for the largest timestamp finds a record, although larger ones are appended meanwhile.
 pub fn largest_timestamp(scene: &Scene) {
     let log = scene.partition(1, LogSettings::default()).log();

@@ -131,6 +131,7 @@ impl Asker {
         }
         let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let partition = partitions.replicas.find(image, id, wanted.partition_index)?;
+        let role = partition.role();
         match partition.check_leadership(wanted.current_leader_epoch) {
             Err(ErrorCode::NotLeaderOrFollower) if self.any_replica => {}
             checked => drop(checked?),
@@ -138,7 +139,9 @@ impl Asker {
         if self.upto != Upto::LogEnd {
             partition.log_for_clients()?;
         }
-        match self.at(partition, wanted.timestamp).await {
+        let found = self.at(partition.clone(), wanted.timestamp).await;
+        partition.check_role(role)?;
+        match found {
             Err(ErrorCode::OffsetNotAvailable) if self.version < FIRST_TO_KNOW_UNAVAILABLE => {
                 Err(ErrorCode::LeaderNotAvailable)
             }
@@ -154,19 +157,12 @@ impl Asker {
             // There is no such offset without tiered storage.
             special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD => Ok(None),
             _ => {
-                let (upto, role) = (self.upto, partition.role());
+                let upto = self.upto;
                 // The semaphore is never closed.
                 let _turn = SEARCHES.acquire().await;
-                let search = spawn_blocking(move || {
-                    let found = match timestamp {
-                        special::MAX_TIMESTAMP => partition.at_max_time(upto),
-                        _ => partition.at_time(timestamp, upto),
-                    };
-                    // A former leader may have cut its log meanwhile. A client that finds no record would go to the end.
-                    if partition.role() != role {
-                        return Err(ErrorCode::NotLeaderOrFollower);
-                    }
-                    found
+                let search = spawn_blocking(move || match timestamp {
+                    special::MAX_TIMESTAMP => partition.at_max_time(upto),
+                    _ => partition.at_time(timestamp, upto),
                 });
                 search.await.unwrap_or(Err(ErrorCode::UnknownServerError))
             }

@@ -87,8 +87,5 @@ fn find(
     let partition = partitions.replicas.find(image, id, asked.partition)?;
     let role = partition.check_leadership(asked.current_leader_epoch)?;
     let found = partition.epoch_end(asked.leader_epoch);
-    // A new follower may have truncated its log meanwhile.
-    (partition.role() == role)
-        .then_some(found)
-        .ok_or(ErrorCode::NotLeaderOrFollower)
+    partition.check_role(role).map(|()| found)
 }

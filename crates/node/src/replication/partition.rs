@@ -500,14 +500,7 @@ impl Partition {
                 let question = self.compare_with(wanted.current_leader_epoch, wanted.last_fetched_epoch, fetch);
                 return question.ok_or(ErrorCode::NotLeaderOrFollower);
             }
-            // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
-            // Neither must the high watermark go back because a damaged replica is copied again.
-            let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
-            let held = self.held();
-            let is_behind = !held.is_in_isr && (lacks_records || wanted.offset > held.log.end_offset());
-            if !reading.any_replica || held.comparison.is_some() || is_behind {
-                return Err(ErrorCode::NotLeaderOrFollower);
-            }
+            self.check_may_serve_as_follower(reading)?;
         }
         let log = if let Some(follower) = reading.follower {
             self.check_follower(follower.id, wanted.current_leader_epoch, wanted.offset)?;
@@ -531,11 +524,10 @@ impl Partition {
         }
         let upto = reading.upto.offset_in(&log);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
-        // If this replica has truncated its log as a new follower meanwhile, OFFSET_OUT_OF_RANGE would reset the consumer's position.
-        if slice.is_err() && self.role() != role {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        let slice = slice.map_err(|error| self.read_failed(error, wanted.offset))?;
+        let slice = slice.or_else(|error| {
+            self.check_role(role)?;
+            Err(self.read_failed(error, wanted.offset))
+        })?;
         let is_damaged = |range| match reading.follower {
             // It would take a wrong base offset for a gap.
             Some(_) => slice.has_wrong_offset(),
@@ -550,6 +542,13 @@ impl Partition {
         }
         if reading.upto == Upto::LastStableOffset {
             answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);
+        }
+        if slice.range.is_some() {
+            self.check_role(role)?;
+            // A follower also cuts its log within one leader epoch, to copy it again.
+            if !role.leads && reading.upto.offset_in(&log) < upto {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
         }
         if let Some(id) = follower_id.filter(|_| slice.range.is_none() && from < end && !reading.at_least_one) {
             self.had_no_room_for(id);
@@ -566,6 +565,18 @@ impl Partition {
         }
         answer.records = Some(Records::Files(range.into_iter().collect()));
         Ok(answer)
+    }
+
+    fn check_may_serve_as_follower(&self, reading: &Reading) -> Result<(), ErrorCode> {
+        // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
+        // Neither must the high watermark go back because a damaged replica is copied again.
+        let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
+        let held = self.held();
+        let is_behind = !held.is_in_isr && (lacks_records || reading.wanted.offset > held.log.end_offset());
+        if !reading.any_replica || held.comparison.is_some() || is_behind {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(())
     }
 
     /// A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop them.
@@ -598,6 +609,13 @@ impl Partition {
         }
         let role = self.check_epoch(named)?;
         role.leads.then_some(role).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Call this after reading from the log. Readers hold no lock, and a replica with a new role may have truncated its log meanwhile.
+    pub(crate) fn check_role(&self, before: Role) -> Result<(), ErrorCode> {
+        (self.role() == before)
+            .then_some(())
+            .ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// Compares the leader epoch in a request with this broker's (KIP-320). An older one means that the client's
