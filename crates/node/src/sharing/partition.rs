@@ -42,7 +42,7 @@ struct State {
     /// `None` while it is loading.
     records: Result<Option<SharePartition>, ShareError>,
     leases: usize,
-    /// Calls of `check_again` since the last comparison with the stored state began. No records may be acquired while there are any.
+    /// Calls of `check_again` since the last comparison with the stored state. No records may be acquired while there are any.
     wanted_checks: u64,
     /// The number of writes that were begun.
     writes: u64,
@@ -81,7 +81,7 @@ impl Trace {
 
 /// The next step of the task.
 enum Step {
-    /// Compares the state with the stored one, for this many calls of `check_again`.
+    /// Compares the state with the stored one. It has the value of `wanted_checks` at its start.
     Check(u64),
     /// The change, and the trace that it leaves.
     Write(ShareState, Trace),
@@ -297,7 +297,11 @@ impl LedPartition {
             match self.next_step(sharing) {
                 Step::Check(wanted) => {
                     self.check(sharing, stored).await?;
-                    self.state.lock().wanted_checks -= wanted;
+                    // Repeated only once. Otherwise a client that keeps opening sessions could stop all others.
+                    if self.state.lock().wanted_checks > wanted {
+                        self.check(sharing, stored).await?;
+                    }
+                    self.state.lock().wanted_checks = 0;
                     self.wake();
                 }
                 Step::Write(change, trace) => {
