@@ -520,7 +520,7 @@ impl Partition {
             && self.confirms_divergence(&log, follower_id, wanted.last_fetched_epoch, wanted.offset)?
         {
             answer.diverging_epoch = diverging;
-            return Ok(answer);
+            return self.check_role(role).map(|()| answer);
         }
         let upto = reading.upto.offset_in(&log);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
