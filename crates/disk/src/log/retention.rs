@@ -30,6 +30,7 @@ impl Log {
         }
         // As in Kafka, compaction comes first. Otherwise old values of a few keys could push the only values of all others out of the log.
         let counted_below = match self.settings().retention_bytes {
+            // A limit that is set meanwhile applies from the next round on.
             ..0 => 0,
             _ => self.awaits_compaction_from(now).unwrap_or(Offset::MAX),
         };

@@ -187,7 +187,7 @@ impl Opening<'_> {
     /// Index of the first damaged one among the latest segments before `flushed`. They were flushed, but a disk with a write cache
     /// may lose pages all the same, and a follower would otherwise not notice that until it leads.
     pub(super) fn first_recently_damaged(
-        &mut self,
+        &self,
         segments: &[Arc<Segment>],
         flushed: usize,
     ) -> io::Result<Option<usize>> {
