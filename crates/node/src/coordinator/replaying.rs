@@ -311,6 +311,7 @@ mod tests {
     fn ended_in(log: Log) -> Vec<(ProducerId, bool)> {
         let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
         let partition = Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers);
+        partition.follow_metadata(&metadata::Partition::new(0, vec![1], vec![Uuid::ONE], vec![1]));
         let mut ended = Vec::new();
         let note = |_, event: Event<'_, <Groups as Machine>::Record>| {
             if let Event::Ended(producer, committed) = event {
