@@ -7,12 +7,12 @@
 //!
 //! The file is never flushed. After a reboot or a new mount it is ignored (`last_stop.rs`).
 
-use crate::storage::replace::remove_if_there;
+use crate::storage::replace::{read_if_small, remove_if_there};
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::SharedCells;
 use ottla_base::types::{Offset, PartitionId, Uuid};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -91,6 +91,7 @@ impl Extents {
             remove_if_there(&path)?;
             return Ok(Extents::none());
         }
+        let once_here = if is_intact { BTreeSet::new() } else { keys_in(&path) };
         // An outdated file is emptied and not replaced. If this start is interrupted, a new inode would look like a restored backup.
         let mut open = File::options();
         let file = Arc::new(
@@ -108,6 +109,13 @@ impl Extents {
         if parts == 0 {
             // Even a dir without logs needs the first row. If the disk is full, `claim` tries again.
             let _ = state.grow(&file);
+        }
+        // The sizes were outdated, but the names still tell which topics this dir has held.
+        for (topic_id, partition) in once_here {
+            let Some(row) = state.take_free(&file) else { break };
+            row.forget();
+            row.name(topic_id, partition);
+            state.found.insert((topic_id, partition), row);
         }
         let is_complete = |row: &Row| row.cell(COMPLETE).load(Ordering::Relaxed) == 1;
         Ok(Extents {
@@ -137,6 +145,11 @@ impl Extents {
         self.is_intact && !self.state.lock().found.contains_key(&(topic_id, partition))
     }
 
+    /// Like `excludes`, but an outdated or missing file counts, too.
+    pub fn lacks_trace_of(&self, topic_id: Uuid, partition: PartitionId) -> bool {
+        self.file.is_some() && !self.state.lock().found.contains_key(&(topic_id, partition))
+    }
+
     /// Assigns a row to a log that was opened. Returns `None` if the file cannot grow; the extent of that log is then
     /// unknown after a crash.
     pub fn claim(&self, topic_id: Uuid, partition: PartitionId) -> Option<OwnExtent> {
@@ -144,12 +157,7 @@ impl Extents {
         let mut state = self.state.lock();
         let row = match state.found.remove(&(topic_id, partition)) {
             Some(row) => row,
-            None => {
-                if state.free.is_empty() {
-                    state.grow(file).ok()?;
-                }
-                state.free.pop()?
-            }
+            None => state.take_free(file)?,
         };
         drop(state);
         row.forget();
@@ -187,7 +195,33 @@ impl Extents {
     }
 }
 
+/// The log of the row that has these numbers; `None` if the row is free.
+fn key_of(number: impl Fn(usize) -> i64) -> Option<Key> {
+    let mut bytes = [0; 16];
+    bytes[..8].copy_from_slice(&number(ID).to_ne_bytes());
+    bytes[8..].copy_from_slice(&number(REST_OF_ID).to_ne_bytes());
+    let partition = PartitionId::try_from(number(PARTITION)).ok()?.checked_sub(1)?;
+    (partition >= 0).then_some((Uuid(bytes), partition))
+}
+
+/// The logs that this file names. A file that cannot be read names none.
+fn keys_in(path: &Path) -> BTreeSet<Key> {
+    const MOST_BYTES: u64 = 64 << 20;
+    let bytes = read_if_small(path, MOST_BYTES).ok().flatten().unwrap_or_default();
+    let rows = bytes.as_chunks().0.as_chunks::<ROW>().0.iter();
+    rows.filter_map(|row| key_of(|cell| i64::from_ne_bytes(row[cell])))
+        .collect()
+}
+
 impl UnusedRows {
+    /// `None` if the file would have to grow, and cannot.
+    fn take_free(&mut self, file: &Arc<File>) -> Option<Row> {
+        if self.free.is_empty() {
+            self.grow(file).ok()?;
+        }
+        self.free.pop()
+    }
+
     fn grow(&mut self, file: &Arc<File>) -> io::Result<()> {
         // Zeros are written, instead of only extending the file: if the disk is full, a later store to the mapped
         // memory would kill the process.
@@ -225,12 +259,7 @@ impl Row {
     }
 
     fn key(&self) -> Option<Key> {
-        let [id, rest, partition] = [ID, REST_OF_ID, PARTITION].map(|cell| self.cell(cell).load(Ordering::Relaxed));
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&id.to_ne_bytes());
-        bytes[8..].copy_from_slice(&rest.to_ne_bytes());
-        let partition = PartitionId::try_from(partition).ok()?.checked_sub(1)?;
-        (partition >= 0).then_some((Uuid(bytes), partition))
+        key_of(|cell| self.cell(cell).load(Ordering::Relaxed))
     }
 
     fn name(&self, Uuid(id): Uuid, partition: PartitionId) {

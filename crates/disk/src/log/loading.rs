@@ -170,7 +170,8 @@ impl FoundFolder {
     fn lacks_proof(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
         let Some(had) = self.extent_at_stop(key, topic_id) else {
-            return Ok(bytes > 0 && !self.checkpoints.topic_ids.contains_key(key));
+            let is_unknown = self.dir.extents.lacks_trace_of(topic_id, self.partition);
+            return Ok(bytes > 0 && is_unknown && !self.checkpoints.topic_ids.contains_key(key));
         };
         // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
         let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;

@@ -1291,12 +1291,9 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
 
 #[test]
 fn a_folder_without_a_topic_id_is_kept_after_a_kill_in_the_middle_of_a_write() {
-    let (broker, _) = Broker::start().restart(true);
+    let broker = Broker::start();
     broker.create(0);
-    broker.dirs.begin(Uuid::ONE);
     broker.fill(0, 3);
-    // For file systems on which a kill cannot be told from a power failure.
-    assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
     let segment = broker.path("one/t-0/00000000000000000000.log");
     std::fs::write(&segment, [std::fs::read(&segment).unwrap(), vec![1; 20]].concat()).unwrap();
     std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
@@ -1349,7 +1346,7 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         // On other file systems, a kill cannot be told from a power failure.
         let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
-        let strays = if knows_mount { strays } else { 1 };
+        let strays = if knows_mount { strays } else { 0 };
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
 }
@@ -1370,12 +1367,16 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_the_checkpo
 }
 
 #[test]
-fn records_without_a_topic_id_are_set_aside_if_nothing_tells_whose_they_are() {
+fn records_without_a_topic_id_are_set_aside_if_the_dir_has_no_trace_of_their_topic() {
     let broker = Broker::start();
-    broker.create(0);
+    let made = broker
+        .dirs
+        .get_or_create(("t", 0), Uuid([9; 16]), Choice::FewestLogs, settings(), NOW);
+    drop(made.unwrap());
     broker.fill(0, 3);
     std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
-    assert_eq!(broker.restart(false).1.strays.len(), 1);
+    let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
+    assert_eq!(broker.restart(false).1.strays.len(), usize::from(knows_mount));
 }
 
 #[test]
