@@ -33,6 +33,9 @@ static SHAPE: OnceLock<Shape> = OnceLock::new();
 /// See `Layout::has_small_responses`.
 pub static HAS_SMALL_RESPONSES: AtomicBool = AtomicBool::new(false);
 
+/// Whether brokers that start from now on verify their logs in the background.
+pub static VERIFIES_LOGS: AtomicBool = AtomicBool::new(true);
+
 /// Layout of the simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
@@ -200,6 +203,7 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
                 .iter()
                 .filter(|_| HAS_SMALL_RESPONSES.load(Ordering::Relaxed)),
         )
+        .chain((!VERIFIES_LOGS.load(Ordering::Relaxed)).then_some(&("ottla.log.verify.bytes.per.second", "0")))
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     own.into_iter()
         .chain(controllers::settings(node))

@@ -74,6 +74,8 @@ const RULES_OF_STORIES: &[(&str, &str)] = &[
     ("LeaveDamagedLogs", "flushed-page-lost"),
     ("LeaveDamagedLogs", "leader-gets-flipped-bit"),
     ("LeaveDamagedLogs", "leader-gets-short-file"),
+    ("VerifyAfterStart", "follower-lost-a-page"),
+    ("VerifyAfterStart", "follower-has-a-flipped-bit"),
     ("DropUnconfirmed", "diverged-and-trimmed"),
     ("CompareLogEnds", "old-copy-with-uncommitted-end"),
     ("KeepSpares", "all-damaged-elsewhere"),

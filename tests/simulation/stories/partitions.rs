@@ -4,7 +4,7 @@ use crate::admins::Admin;
 use crate::again;
 use crate::again::Recreator;
 use crate::client::Client;
-use crate::cluster::{CONTROLLER, brokers};
+use crate::cluster::{CONTROLLER, VERIFIES_LOGS, brokers};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
     Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_start_of_log,
@@ -23,6 +23,7 @@ use ottla_base::record::build::BatchSpec;
 use ottla_base::system::simulated::{chance, disk, net};
 use ottla_base::types::ErrorCode;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -140,6 +141,12 @@ pub const ALL: &[Story] = &[
         Box::pin(stale_replica_is_no_better(stage))
     }),
     story("flushed-page-lost", CLUSTER, |stage| Box::pin(flushed_page_lost(stage))),
+    story("follower-lost-a-page", CLUSTER, |stage| {
+        Box::pin(nobody_reads_the_damage(stage, Damage::LostPage))
+    }),
+    story("follower-has-a-flipped-bit", CLUSTER, |stage| {
+        Box::pin(nobody_reads_the_damage(stage, Damage::FlippedBit))
+    }),
     story("diverged-and-trimmed", CLUSTER, |stage| {
         Box::pin(diverged_and_trimmed(stage))
     }),
@@ -522,10 +529,34 @@ async fn flushed_page_lost(stage: &Stage) {
     stage.write(partition, 300).await;
     stage.cluster.stop(3).await;
     stage.damage(Damage::LostPage, 3, topics::LONG.name);
+    // With verification, the page would be repaired before the consumer gets there.
+    VERIFIES_LOGS.store(false, Ordering::Relaxed);
     stage.cluster.start(3);
     stage.let_lead(3).await;
     if timeout(PATIENCE, read_past_damage(partition, 300)).await.is_err() {
         return stage.history.wrong("a consumer never gets past the lost page");
+    }
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
+}
+
+/// A follower is damaged after a clean stop. No client reads from it until both other replicas have lost their folders.
+async fn nobody_reads_the_damage(stage: &Stage, damage: Damage) {
+    topics::LONG.create().await;
+    let partition = topics::LONG.partition(0);
+    stage.let_lead(1).await;
+    stage.write(partition, 300).await;
+    stage.cluster.stop(3).await;
+    stage.damage(damage, 3, topics::LONG.name);
+    stage.cluster.start(3);
+    stage.write(partition, 20).await;
+    sleep(Duration::from_secs(30)).await;
+    for node in [2, 1] {
+        stage.cluster.stop(node).await;
+    }
+    for node in [2, 1] {
+        stage.damage(Damage::MissingPartitions, node, topics::LONG.name);
+        stage.cluster.start(node);
     }
     stage.let_lead(3).await;
     stage.judge(partition).await;

@@ -13,7 +13,7 @@ use crate::types::NodeId;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Listener for metrics and health checks. This key and the next three are the only ones that Apache Kafka does not have.
+/// Listener for metrics and health checks. This key and the next four are the only ones that Apache Kafka does not have.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
 /// Name of the Kafka listener through which the web page reaches the brokers.
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
@@ -21,8 +21,12 @@ pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 pub const HTTP_WRITES: &str = "ottla.http.writes";
 /// URL of the collector to which the metrics of clients are sent.
 const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
+/// How fast a broker reads its replicated logs after a start, to find damage.
+const VERIFY_RATE: &str = "ottla.log.verify.bytes.per.second";
+const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 6] = [
+const OF_OTHERS: [&str; 7] = [
+    VERIFY_RATE,
     OTLP_ENDPOINT,
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
@@ -68,6 +72,8 @@ pub struct BrokerConfig {
     pub voters: Vec<(NodeId, Address)>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
+    /// `ottla.log.verify.bytes.per.second`; 0 if logs are not verified.
+    pub verified_bytes_per_second: u64,
     /// Keys and certificates for TLS. Empty until they are read.
     pub(super) tls: Arc<Stores>,
     /// Cached public keys of OAuth identity providers, for checking the tokens of clients.
@@ -131,6 +137,7 @@ impl BrokerConfig {
             bootstrap_servers: servers
                 .map(|entry| voters::parse_server(entry))
                 .collect::<Result<_, _>>()?,
+            verified_bytes_per_second: verify_rate(&given)?,
             warnings: Vec::new(),
             tls: Arc::default(),
             issuers: Arc::default(),
@@ -380,6 +387,13 @@ fn is_prefixed(name: &str) -> bool {
         .any(|prefix| name.starts_with(prefix))
 }
 
+fn verify_rate(given: &Properties) -> Result<u64, ConfigError> {
+    given.get(VERIFY_RATE).map_or(Ok(DEFAULT_VERIFY_RATE), |rate| {
+        let wrong = |_| ConfigError::value(VERIFY_RATE, rate, "Expected a number of bytes, or 0");
+        rate.trim().parse().map_err(wrong)
+    })
+}
+
 /// Listener names with their security protocols. If the map is not configured, controller listeners use PLAINTEXT,
 /// unless another listener is secure.
 fn protocols(given: &Properties, values: &Values) -> Result<ProtocolMap, ConfigError> {
@@ -470,6 +484,13 @@ mod tests {
             shown(&node.advertised_controller_listeners()),
             "CONTROLLER://localhost:9093"
         );
+    }
+
+    #[test]
+    fn the_rate_of_log_verification_must_be_a_number() {
+        let rate = |text: &str| config(&format!("{VERIFY_RATE}={text}")).map(|node| node.verified_bytes_per_second);
+        let rates = ["0", "1000", "-1", "fast"].map(|text| rate(text).ok());
+        assert_eq!(rates, [Some(0), Some(1000), None, None]);
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub enum Rule {
     RefuseCutRanges,
     /// A disk that dies while nothing is written to it is noticed, so that its replicas leave the ISR.
     ProbeIdleDisks,
+    /// Damage in the flushed records of a replica is repaired after its next start, even if no client reads them.
+    VerifyAfterStart,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.

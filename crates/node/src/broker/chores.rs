@@ -2,7 +2,7 @@
 
 use crate::broker::absolute;
 use crate::chores::lifecycle::Lifecycle;
-use crate::chores::{cleaning, failures, flushing, housekeeping, isr, memory, placing, probing};
+use crate::chores::{cleaning, failures, flushing, housekeeping, isr, memory, placing, probing, verifying};
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
 use crate::coordinator::markers::Markers;
 use crate::replication::hosting::Hosting;
@@ -139,11 +139,14 @@ fn maintain_logs(
         );
         chores.spawn(critical_task::watch("the probing of a log dir", probing));
     }
+    let published = services.metadata.published.clone();
+    let verifying = verifying::run(hosting.clone(), published.clone(), config(), stop.clone());
+    chores.spawn(verifying);
     let cleaning = cleaning::run(
         hosting.clone(),
         cleaning::CurrentMetadata {
             quorum: services.controller.quorum.clone(),
-            published: services.metadata.published.clone(),
+            published,
         },
         config,
         services.process.clock.clone(),

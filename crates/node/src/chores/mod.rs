@@ -1,7 +1,7 @@
 //! Background tasks of a broker: registration, heartbeats, and maintenance of its logs.
 //!
 //! Each file except `throttle` is one task. `lifecycle` is the place to begin. `isr`, `placing` and `failures` report
-//! to the controller. `housekeeping`, `flushing`, `cleaning` and `probing` work on the logs. `broker/chores.rs` starts all of them
+//! to the controller. `housekeeping`, `flushing`, `cleaning`, `probing` and `verifying` work on the logs. `broker/chores.rs` starts all of them
 //! except `lifecycle`.
 
 pub mod cleaning;
@@ -14,3 +14,4 @@ pub mod memory;
 pub mod placing;
 pub mod probing;
 mod throttle;
+pub mod verifying;

@@ -54,7 +54,7 @@ pub struct Fetcher {
     /// Whether to wait for the next response even if new partitions arrive. Set if the last response had many records
     /// or was not waited for.
     busy: bool,
-    /// Value of `Replicas::failures` when the logs were looked up.
+    /// The number of failed and damaged logs when the logs were looked up.
     failed_logs: usize,
 }
 
@@ -104,9 +104,10 @@ impl Fetcher {
 
     /// Looks up the state of logs that are new to this fetcher. Some of them must be created first.
     fn look(&mut self) {
-        // A partition without new records is fetched without a look at its log. If its disk has failed, those fetches
-        // would keep it in the ISR.
-        let failed_logs = self.around.replicas.failures();
+        // A partition without new records is fetched without a look at its log. If that is damaged or its disk has failed, those
+        // fetches would keep it in the ISR.
+        let damaged_logs = self.around.brokers.damaged_followers.load(Ordering::Acquire);
+        let failed_logs = self.around.replicas.failures() + damaged_logs;
         if std::mem::replace(&mut self.failed_logs, failed_logs) != failed_logs {
             self.post.followed.lock().forget_logs();
         }

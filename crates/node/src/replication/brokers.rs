@@ -10,7 +10,7 @@ use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 /// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
@@ -35,6 +35,8 @@ pub struct Brokers {
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
+    /// How often damage was found in the log of a follower. Fetchers look at their logs again when this changes.
+    pub damaged_followers: AtomicUsize,
     /// The uptime before which no further batch is checked, for partitions without and with followers in sync. Damage in the
     /// former stays, and its consumers would take all turns.
     next_checks: [AtomicI64; 2],
@@ -57,6 +59,7 @@ impl Brokers {
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
+            damaged_followers: AtomicUsize::new(0),
             next_checks: [i64::MIN; 2].map(AtomicI64::new),
             placements: Placements::new(own),
             throttles: Throttles::default(),

@@ -1,8 +1,8 @@
-//! Handles damage that a leader finds in its log while it runs: it lets a replica in the ISR lead, and copies the records again.
+//! Handles damage that a replica finds in its log while it runs: it lets a replica in the ISR lead, and copies the records again.
 //!
-//! A start checks only what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
-//! in one of two ways: a batch header cannot be read, or a client fetches the same offset again, because it has found a wrong
-//! checksum or the response broke off.
+//! A start checks little more than what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
+//! in one of three ways: a batch header cannot be read, a client fetches the same offset again because it has found a wrong
+//! checksum or the response broke off, or `chores/verifying.rs` gets there.
 
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::{Held, Partition};
@@ -24,6 +24,15 @@ use tracing::warn;
 const PIECE: usize = 64 << 10;
 /// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
 const MOST_CHECKED: u32 = 8 << 20;
+/// How many bytes `verify_beginning` reads, unless one batch is larger.
+const VERIFIED_AT_ONCE: u32 = 1 << 20;
+
+/// Result of `Partition::verify_beginning`.
+pub(crate) struct Verified {
+    /// Where to continue.
+    pub next_offset: Offset,
+    pub bytes: usize,
+}
 
 /// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each other's
 /// note; a reader that is stuck will ask again.
@@ -47,21 +56,70 @@ impl Partition {
     /// Call this if the log of a leader is damaged at an offset. If another replica is in sync, that one will take over,
     /// and this one will copy the records again. Returns `false` if there is none.
     pub(crate) fn step_aside(&self, damaged: Offset) -> io::Result<bool> {
-        if !self.has_followers_in_sync() || !self.brokers.can_report_log_dirs() {
+        // The role must not change meanwhile, because only its fetcher may mark the log of a follower.
+        let held = self.held();
+        if !held.has_followers_in_sync() || !self.brokers.can_report_log_dirs() {
             return Ok(false);
         }
-        let log = self.log();
+        let marked = self.mark_doubtful(&held.log, damaged, "another replica has to lead");
+        marked.map(|()| true)
+    }
+
+    /// Marks the log of a follower as doubtful if `verify_beginning` has found damage. The fetcher does that between two requests,
+    /// because a request that still names the old end of the log would take this replica back into the ISR.
+    pub(super) fn take_over_damage(&self, log: &Log) -> io::Result<()> {
+        let damaged = &self.as_follower.damaged_at;
+        let offset = damaged.load(Ordering::Acquire);
+        if offset >= 0 {
+            may_take_long(|| self.mark_doubtful(log, offset, "it is copied again"))?;
+            damaged.store(-1, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Also has the damage reported to the controller.
+    fn mark_doubtful(&self, log: &Log, offset: Offset, consequence: &str) -> io::Result<()> {
         if log
-            .doubt_around(damaged)
+            .doubt_around(offset)
             .inspect_err(|error| log.check_disk_error(error))?
         {
             warn!(
-                "{}-{} is damaged at offset {damaged}, so another replica has to lead",
+                "{}-{} is damaged at offset {offset}, so {consequence}",
                 self.topic, self.index
             );
             self.brokers.damage_found.notify_one();
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// Reads the first batches at these offsets. If they are damaged, the log is copied again from there on, so nothing is left to verify.
+    /// The caller has checked that other replicas are in sync. Returns `None` if it has to try again later.
+    pub(crate) fn verify_beginning(&self, offsets: Range<Offset>) -> Option<Verified> {
+        let log = self.log();
+        if log.doubtful_from().is_some() || !self.brokers.can_report_log_dirs() {
+            return None;
+        }
+        let from = offsets.start.max(log.log_start());
+        match verify_batches(&log, from..offsets.end) {
+            Err(error) if error.is_damage() => {
+                let is_handled = self.step_aside(from).ok()? || self.leave_to_fetcher(from);
+                is_handled.then_some(Verified {
+                    next_offset: offsets.end,
+                    bytes: 0,
+                })
+            }
+            verified => verified.ok(),
+        }
+    }
+
+    /// Returns `false` if this replica leads.
+    fn leave_to_fetcher(&self, damaged: Offset) -> bool {
+        let follows = !self.held().role.leads;
+        if follows {
+            self.as_follower.damaged_at.store(damaged, Ordering::Release);
+            self.brokers.damaged_followers.fetch_add(1, Ordering::Release);
+        }
+        follows
     }
 
     /// The error code for a read that has failed. After damage, this replica steps aside if it can. If that fails, the next
@@ -197,13 +255,16 @@ impl Partition {
     }
 
     fn has_followers_in_sync(&self) -> bool {
-        let held = self.held();
-        let leader = held.leader.as_ref().filter(|_| held.role.leads);
-        leader.is_some_and(|leader| leader.lock().has_followers_in_sync())
+        self.held().has_followers_in_sync()
     }
 }
 
 impl Held {
+    fn has_followers_in_sync(&self) -> bool {
+        let leader = self.leader.as_ref().filter(|_| self.role.leads);
+        leader.is_some_and(|leader| leader.lock().has_followers_in_sync())
+    }
+
     /// Whether this replica may append. With a hole in the log, batches would be checked against a wrong state of producers.
     pub(super) fn accepts_writes(&self, brokers: &Brokers) -> bool {
         self.role.leads && !self.awaits_repair(brokers)
@@ -244,15 +305,37 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-/// Whether a batch in these bytes has a wrong checksum, or an impossible format, base offset or leader epoch. No checksum covers these fields.
-/// Java's consumer fails in the middle of a response, so the damaged batch need not be the first one.
+/// Reads the first batches at these offsets, and fails if they are damaged.
+fn verify_batches(log: &Log, offsets: Range<Offset>) -> Result<Verified, ReadError> {
+    // The log may have been truncated since the offsets were chosen.
+    let slice = log.read(offsets.start.min(log.end_offset()), VERIFIED_AT_ONCE, true, offsets.end)?;
+    let bytes = slice.bytes()?;
+    if bytes.len() < slice.length() as usize || has_damaged_batch(log, slice.first_offset, &bytes) {
+        return Err(ReadError::Corrupt);
+    }
+    let last = batches(&bytes).last();
+    Ok(Verified {
+        next_offset: last.map_or(offsets.end, |last| last.header.next_offset()),
+        bytes: bytes.len(),
+    })
+}
+
+/// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that need
+/// not be the first one.
 fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
-    let slice = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()).ok();
-    let mut expected = slice.as_ref().map_or(offset, |slice| slice.first_offset);
+    let Ok(slice) = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()) else {
+        return false;
+    };
+    let bytes = slice.bytes().unwrap_or_default();
+    has_damaged_batch(log, slice.first_offset, &bytes)
+}
+
+/// Whether a batch has a wrong checksum, or an impossible format, base offset or leader epoch. No checksum covers these fields.
+fn has_damaged_batch(log: &Log, first_offset: Offset, bytes: &[u8]) -> bool {
+    let mut expected = first_offset;
     let mut has_wrong_offset = |header: &BatchHeader| {
         header.base_offset < std::mem::replace(&mut expected, header.next_offset()) || expected > log.end_offset()
     };
-    let bytes = slice.and_then(|slice| slice.bytes().ok()).unwrap_or_default();
     let has_wrong_epoch = |header: &BatchHeader| {
         let epoch = header.leader_epoch;
         log.latest_epoch().is_some_and(|latest| epoch > latest)
@@ -261,9 +344,9 @@ fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
                 .is_some_and(|known| epoch != known && epoch != -1)
     };
     // The read returns at least one complete batch. Among the latest batches it does not look at the header.
-    let has_no_header = !bytes.is_empty() && batches(&bytes).next().is_none();
+    let has_no_header = !bytes.is_empty() && batches(bytes).next().is_none();
     has_no_header
-        || batches(&bytes).any(|batch| {
+        || batches(bytes).any(|batch| {
             batch.header.magic != MAGIC
                 || !batch.is_intact()
                 || has_wrong_epoch(&batch.header)

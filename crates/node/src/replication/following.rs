@@ -16,6 +16,7 @@ use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_disk::log::{Log, Missed, Undelivered};
 use ottla_schema::fetch_response::AbortedTransaction;
+use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 use tracing::warn;
@@ -51,6 +52,8 @@ pub(super) struct FollowerMemory {
     flushed_in: AtomicI32,
     /// Its leader, if that has fewer records (`comparing.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
     pub ahead_of: AtomicI32,
+    /// The offset of damage that the fetcher has not seen yet (`damage.rs`), or -1.
+    pub damaged_at: AtomicI64,
     /// Whether a `FetcherClaim` exists.
     is_claimed: AtomicBool,
 }
@@ -76,6 +79,7 @@ impl FollowerMemory {
             uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
             ahead_of: AtomicI32::new(-1),
+            damaged_at: AtomicI64::new(-1),
             is_claimed: AtomicBool::new(false),
         }
     }
@@ -193,6 +197,7 @@ impl Partition {
     pub fn standing(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
         self.follow(epoch, |held| {
             let (log, now) = (&held.log, self.brokers.date());
+            self.take_over_damage(log).map_err(storage_error)?;
             if !holds(Rule::FlushBeforeConfirming) {
                 return Ok(());
             }
@@ -403,7 +408,7 @@ impl Partition {
 
     /// The leader has answered, so records that are missing or damaged here can be truncated and copied again.
     pub(crate) fn copy_again(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<Standing, Rejection> {
-        self.change(epoch, now, |_| Ok(()))
+        self.follow(epoch, |held| self.cut_doubtful(held, now))
     }
 
     /// The leader has confirmed `epoch`, but the log ends with a later one. That is damage which no checksum covers, so
@@ -411,8 +416,7 @@ impl Partition {
     pub(crate) fn doubt_later_epochs(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
         let standing = self.follow(epoch, |Held { log, .. }| {
             let from = log.epoch_end_offset(epoch).map_or(log.log_start(), |(_, end)| end);
-            log.doubt(from)
-                .map_err(|error| Rejection::new(ErrorCode::KafkaStorageError, error.to_string()))
+            log.doubt(from).map_err(storage_error)
         });
         self.brokers.damage_found.notify_one();
         standing
@@ -461,8 +465,8 @@ impl Partition {
             && holds(Rule::CheckEmptyLogs)
     }
 
-    /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated first, so that they
-    /// are copied again.
+    /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated instead, so that they
+    /// are copied again. The response may not fit the log after that.
     fn change(
         &self,
         epoch: LeaderEpoch,
@@ -470,20 +474,34 @@ impl Partition {
         act: impl FnOnce(&Held) -> Result<(), Rejection>,
     ) -> Result<Standing, Rejection> {
         self.follow(epoch, |held| {
-            self.leader_serves();
-            if must_wait(held) {
-                let message =
-                    "it has lost records, and copies them again once the controller does not elect it any more";
-                return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+            let end = held.log.end_offset();
+            self.cut_doubtful(held, now)?;
+            if held.log.end_offset() != end {
+                let message = "its log was truncated after the request";
+                return Err(Rejection::new(ErrorCode::OffsetOutOfRange, message));
             }
-            held.log.copy_again(now)?;
             let done = act(held);
-            // A truncation has met damage.
-            if held.log.doubtful_from().is_some() {
-                self.brokers.damage_found.notify_one();
-            }
+            self.report_doubt(&held.log);
             done
         })
+    }
+
+    fn cut_doubtful(&self, held: &Held, now: Timestamp) -> Result<(), Rejection> {
+        self.leader_serves();
+        if must_wait(held) {
+            let message = "it has lost records, and copies them again once the controller does not elect it any more";
+            return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+        }
+        held.log.copy_again(now)?;
+        self.report_doubt(&held.log);
+        Ok(())
+    }
+
+    /// Call this after a truncation, which may have met damage.
+    fn report_doubt(&self, log: &Log) {
+        if log.doubtful_from().is_some() {
+            self.brokers.damage_found.notify_one();
+        }
     }
 
     /// Runs `act` under the lock on the role if this broker still follows in `epoch`, and returns the state of the log
@@ -543,6 +561,10 @@ pub(super) fn as_negative(number: i64) -> Offset {
 /// The reverse of `as_negative`; `None` for a real log start offset.
 pub(super) fn from_negative(log_start: Offset) -> Option<i64> {
     (log_start < 0).then(|| -1 - log_start)
+}
+
+fn storage_error(error: io::Error) -> Rejection {
+    Rejection::new(ErrorCode::KafkaStorageError, error.to_string())
 }
 
 /// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks for such a cut is

@@ -680,3 +680,21 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
     });
     assert_eq!(flushed, [0, 2, 2]);
 }
+
+#[test]
+fn a_response_is_not_appended_after_doubtful_records_were_cut() {
+    let folder = Scratch::make().unwrap();
+    let partition = doubtful(&folder);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    let mut batch = BatchBuilder::new(BatchSpec {
+        base_offset: 10,
+        ..BatchSpec::default()
+    });
+    batch.push(0, None, Some(b"value"), &[]);
+    let _ = partition.append_fetched(1, &response(batch.finish(Compression::NONE), 11, 0), 0);
+    assert_eq!(partition.standing(1).unwrap().end, 5);
+}
