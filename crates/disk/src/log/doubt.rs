@@ -110,6 +110,8 @@ impl Log {
         } else {
             self.segment_start(damaged)
         };
+        // Several readers may find the damage at once, and would write the same temporary file.
+        let _doubting = self.doubting.lock();
         if self.doubtful_from().is_some_and(|known| known <= from) {
             return Ok(false);
         }

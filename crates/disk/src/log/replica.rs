@@ -137,6 +137,8 @@ pub struct Log {
     /// The first offset from which records may be missing or damaged. They are copied again from another replica.
     /// `i64::MAX` if the log is complete.
     pub(super) doubtful: AtomicI64,
+    /// Held while `doubt_around` stores that offset.
+    pub(super) doubting: Mutex<()>,
     /// The first missing or damaged record of a doubtful log. A compacted log may be doubtful from an earlier offset on.
     pub(super) first_lost: AtomicI64,
     /// Transactions that began below this offset are held: see `hold_transactions`.
@@ -322,6 +324,7 @@ impl Log {
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
+            doubting: Mutex::default(),
             first_lost: AtomicI64::new(from.first_lost.unwrap_or(0)),
             held_below: AtomicI64::new(NOTHING_HELD),
             may_lack_markers: AtomicBool::new(from.may_lack_markers),

@@ -220,7 +220,7 @@ impl Fetcher {
                 match meaning {
                     Meaning::Outdated => outdated = true,
                     Meaning::OutOfRange => lost.push((key, asked)),
-                    meaning => self.obey(&key, &asked, meaning),
+                    meaning => outdated |= !self.obey(&key, &asked, meaning),
                 }
             }
         };
@@ -238,8 +238,9 @@ impl Fetcher {
     }
 
     /// Changes the log of one partition as the response demands. A response that should have changed the log but did
-    /// not counts as a failure, because the same request would otherwise be repeated without a pause.
-    fn obey(&self, key: &Key, asked: &Asked, meaning: Meaning) {
+    /// not counts as a failure, because the same request would otherwise be repeated without a pause. Returns `false` if the
+    /// response came too late for its leader epoch.
+    fn obey(&self, key: &Key, asked: &Asked, meaning: Meaning) -> bool {
         let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
         let throttle = &self.around.brokers.throttles.follower;
         let done = self.act(key, |partition| match meaning {
@@ -283,6 +284,8 @@ impl Fetcher {
             }),
             _ => Err(rejection),
         });
+        let is_late = matches!(meaning, Meaning::Append(_))
+            && matches!(&done, Err(rejection) if rejection.code == ErrorCode::FencedLeaderEpoch);
         match done {
             // This is no progress, so the pauses keep growing.
             Ok(standing) if matches!(meaning, Meaning::Compare(..)) => {
@@ -290,6 +293,7 @@ impl Fetcher {
             }
             done => self.settle(key, epoch, done),
         }
+        !is_late
     }
 
     /// Runs `act` on a partition. A panic counts as an error of this partition, so that the others continue.

@@ -347,7 +347,9 @@ impl Partition {
 
     /// Locks the role and the log for reading. They cannot change while the guard lives.
     pub(super) fn held(&self) -> RwLockReadGuard<'_, Held> {
-        self.held.read()
+        // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all other clients.
+        let read = || may_take_long(|| self.held.read());
+        self.held.try_read().unwrap_or_else(read)
     }
 
     /// Appends a client's batch. `wants_all` is set for acks=all. A batch that takes long to validate is not appended:

@@ -698,3 +698,18 @@ fn a_response_is_not_appended_after_doubtful_records_were_cut() {
     let _ = partition.append_fetched(1, &response(batch.finish(Compression::NONE), 11, 0), 0);
     assert_eq!(partition.standing(1).unwrap().end, 5);
 }
+
+#[test]
+fn a_request_that_waits_for_a_change_of_the_role_does_not_hold_up_other_tasks() {
+    let folder = Scratch::make().unwrap();
+    let partition = Arc::new(doubtful(&folder));
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.worker_threads(1).build().unwrap();
+    let (sender, steps) = std::sync::mpsc::channel();
+    let (waiting, began) = (partition.clone(), sender.clone());
+    let _change = partition.held.write();
+    runtime.spawn(async move { began.send(()).map(|()| waiting.role()) });
+    steps.recv().unwrap();
+    runtime.spawn(async move { sender.send(()) });
+    assert!(steps.recv_timeout(std::time::Duration::from_secs(60)).is_ok());
+}
