@@ -12,6 +12,7 @@ mod chance;
 mod commits;
 mod decisions;
 mod elections;
+mod folders;
 mod pace;
 mod readers;
 mod runs;
@@ -96,6 +97,16 @@ const MODELS: &[Model] = &[
     Model {
         name: "late-deletions",
         run: truncations::delete_late,
+        usual: 200,
+    },
+    Model {
+        name: "namesakes",
+        run: folders::create_again,
+        usual: 500,
+    },
+    Model {
+        name: "failed-targets",
+        run: folders::fail_a_target,
         usual: 200,
     },
     Model {

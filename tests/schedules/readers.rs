@@ -23,13 +23,13 @@ const TRANSACTIONS: i64 = 8;
 const KEYS: i64 = 3;
 /// Offsets per transaction: two records and a marker.
 const STEP: i64 = 3;
-const LIMITS: CleanerLimits = CleanerLimits {
+pub const LIMITS: CleanerLimits = CleanerLimits {
     map_bytes: 1 << 12,
     load_factor: 0.9,
     buffer_bytes: 4096,
 };
 
-struct Free;
+pub struct Free;
 
 impl Brake for Free {
     fn moved(&self, _: u64) -> bool {

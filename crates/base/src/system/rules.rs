@@ -39,6 +39,10 @@ pub enum Rule {
     ProbeIdleDisks,
     /// Damage in the flushed records of a replica is repaired after its next start, even if no client reads them.
     VerifyAfterStart,
+    /// The cleaner and the flusher of a deleted log write no files into the folder of a new log with its name.
+    KeepFolderName,
+    /// A log does not move into a log dir that has failed while the move began.
+    CheckMoveTarget,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.

@@ -263,9 +263,9 @@ impl Log {
 /// Stores the doubtful offset in the folder and flushes it. The next start may not detect the loss by itself, and the
 /// records may not be copied by then.
 pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
-    replace::replace(&folder.named(folder::DOUBTFUL), from.to_string().as_bytes(), true)
+    folder.store(folder::DOUBTFUL, from.to_string().as_bytes())
 }
 
 pub(super) fn store_missing_until(folder: &Folder, until: Offset) -> io::Result<()> {
-    replace::replace(&folder.named(folder::MISSING_UNTIL), until.to_string().as_bytes(), true)
+    folder.store(folder::MISSING_UNTIL, until.to_string().as_bytes())
 }

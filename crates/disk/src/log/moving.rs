@@ -50,10 +50,10 @@ impl LogDirs {
         }
         let dir = self.dirs.iter().find(|dir| dir.path() == target);
         let dir = dir.ok_or_else(|| refuse(ErrorCode::LogDirNotFound, "no such log dir"))?;
-        if !dir.is_online() {
-            return Err(refuse(ErrorCode::KafkaStorageError, "the log dir is offline"));
-        }
         loop {
+            if !dir.is_online() {
+                return Err(refuse(ErrorCode::KafkaStorageError, "the log dir is offline"));
+            }
             let (log, given_up) = {
                 let mut table = self.table_mut();
                 if table.cordoned.contains(target) {
@@ -81,14 +81,16 @@ impl LogDirs {
             let copy = copy.inspect_err(|_| log.log.copy_ended())?;
             {
                 let mut table = self.table_mut();
-                if table.logs.holds(&log.log) && table.copies.get(topic, partition).is_none() {
+                // `fail` marks a dir as offline before it collects the copies in it.
+                let is_online = dir.is_online() || !holds(Rule::CheckMoveTarget);
+                if is_online && table.logs.holds(&log.log) && table.copies.get(topic, partition).is_none() {
                     table.copies.insert(copy);
                     drop(table);
                     self.attention().notify_one();
                     return Ok(());
                 }
             }
-            // Another request has moved or deleted the log meanwhile.
+            // The target has failed, or another request has moved or deleted the log meanwhile.
             log.log.copy_ended();
             self.doom(&copy, now)?;
         }
@@ -191,6 +193,10 @@ impl LogDirs {
     /// to the partition meanwhile, and call `finish_move` afterwards.
     pub fn take_place(&self, moving: &Move, now: Timestamp) -> Result<bool, Rejection> {
         let (log, copy) = (&moving.log.log, &moving.copy.log);
+        // After a failed write, the producers that the copy would inherit may not match the files.
+        if log.is_failed() {
+            return Ok(false);
+        }
         follow_cut(log, copy, now)?;
         let mut room = LAST_PIECE;
         while copy.end_offset() < log.end_offset() {
@@ -227,7 +233,7 @@ impl LogDirs {
             table.replaced.insert(moving.log.clone());
             drop(table);
             // The old folder stays until `finish_move` has flushed the new one, or for good if that fails.
-            mark_as_replaced(&moving.log.log.path());
+            log.folder.without_rename(|| mark_as_replaced(&log.path()));
         }
         Ok(meant)
     }
@@ -301,14 +307,16 @@ fn follow_cut(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Rejection> {
 
 /// Copies at most `max_bytes`, or one batch if that is larger. Returns the number of bytes.
 fn copy_piece(log: &Log, copy: &Log, max_bytes: u32, upto: Offset, now: Timestamp) -> Result<u32, Rejection> {
-    let slice = match log.read(copy.end_offset(), max_bytes, true, upto) {
+    let mut read = log.read(copy.end_offset(), max_bytes, true, upto);
+    // The log no longer has the offset at which the copy ends, for example because of retention. The copy begins anew.
+    if let Err(ReadError::OutOfRange { log_start, .. }) = read {
+        copy.truncate_fully_and_start_at(log_start, now)?;
+        read = log.read(copy.end_offset(), max_bytes, true, upto);
+    }
+    let slice = match read {
         Ok(slice) => slice,
-        // The log no longer has the offset at which the copy ends, for example because of retention. The copy begins
-        // anew.
-        Err(ReadError::OutOfRange { log_start, .. }) => {
-            copy.truncate_fully_and_start_at(log_start, now)?;
-            return copy_piece(log, copy, max_bytes, upto, now);
-        }
+        // The start of the log is still changing. The next round tries again.
+        Err(ReadError::OutOfRange { .. }) => return Ok(0),
         Err(error) => return Err(refuse(ErrorCode::from(error), "the log cannot be read")),
     };
     let bytes = slice

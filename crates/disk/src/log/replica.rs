@@ -745,10 +745,7 @@ impl Log {
     /// Renames the folder. Files that are open stay open.
     pub(crate) fn rename_folder(&self, to: PathBuf) -> io::Result<()> {
         let _writer = self.writer();
-        crash_point::reached();
-        std::fs::rename(self.folder.path(), &to)?;
-        self.folder.moved_to(to);
-        Ok(())
+        self.folder.rename(to)
     }
 
     /// Gives a finished copy the folder name of the log that it replaces. Returns `false` if the copy was given up
@@ -758,9 +755,7 @@ impl Log {
         if self.closed.load(Ordering::Acquire) {
             return Ok(false);
         }
-        crash_point::reached();
-        std::fs::rename(self.folder.path(), &to)?;
-        self.folder.moved_to(to);
+        self.folder.rename(to)?;
         writer.folder_changed = true;
         Ok(true)
     }

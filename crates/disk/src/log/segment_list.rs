@@ -8,7 +8,7 @@
 
 use crate::log::replica::{Log, Writer};
 use crate::storage::folder::{Folder, MISSING_SEGMENTS, SEGMENTS};
-use crate::storage::replace::{overwrite, read_if_small, rename_if_there, replace, sync_folder};
+use crate::storage::replace::{overwrite, read_if_small, rename_if_there, sync_folder};
 use crate::storage::segment::Segment;
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::atomic::Ordering;
@@ -62,7 +62,7 @@ pub(super) fn write(folder: &Folder, list: &SegmentList) -> io::Result<()> {
         .iter()
         .map(|(base, size)| size.map_or(format!("{base}\n"), |size| format!("{base} {size}\n")));
     let text: String = lines.chain([END.into()]).collect();
-    replace(&folder.named(SEGMENTS), text.as_bytes(), true)
+    folder.store(SEGMENTS, text.as_bytes())
 }
 
 /// The segments that an earlier start has missed. The list does not name them any more.
@@ -74,7 +74,7 @@ pub(super) fn read_missing(folder: &Folder) -> io::Result<BTreeSet<Offset>> {
 
 pub(super) fn write_missing(folder: &Folder, missing: &BTreeSet<Offset>) -> io::Result<()> {
     let text = String::from_iter(missing.iter().map(|base| format!("{base}\n")));
-    replace(&folder.named(MISSING_SEGMENTS), text.as_bytes(), true)
+    folder.store(MISSING_SEGMENTS, text.as_bytes())
 }
 
 impl Log {

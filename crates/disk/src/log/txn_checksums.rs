@@ -5,7 +5,7 @@
 
 use crate::log::replica::Log;
 use crate::storage::folder::{Folder, TXN_CHECKSUMS};
-use crate::storage::replace::{read_if_small, replace};
+use crate::storage::replace::read_if_small;
 use crate::storage::segment::Segment;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
@@ -57,5 +57,5 @@ fn store(folder: &Folder, closed: &[Arc<Segment>]) -> io::Result<()> {
     let lines = checksums
         .iter()
         .map(|((base, size), checksum)| format!("{base} {size} {checksum}\n"));
-    replace(&folder.named(TXN_CHECKSUMS), String::from_iter(lines).as_bytes(), true)
+    folder.store(TXN_CHECKSUMS, String::from_iter(lines).as_bytes())
 }

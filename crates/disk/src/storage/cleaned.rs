@@ -49,12 +49,10 @@ impl CleanedSegment {
         index_interval_bytes: u32,
         room: usize,
     ) -> io::Result<CleanedSegment> {
-        let path = with_suffix(&folder.file(base_offset, folder::LOG), folder::CLEANED);
-        crash_point::reached();
         Ok(CleanedSegment {
             folder: folder.clone(),
             base_offset,
-            log: File::create(path)?,
+            log: create_file(folder, base_offset, folder::LOG)?,
             buffer: Vec::new(),
             room,
             size: 0,
@@ -138,9 +136,8 @@ impl CleanedSegment {
     }
 
     fn side_file(&mut self, kind: &'static str, bytes: &[u8]) -> io::Result<()> {
-        crash_point::reached();
         crash_point::before_opening()?;
-        let mut file = File::create(self.path(kind, folder::CLEANED))?;
+        let mut file = create_file(&self.folder, self.base_offset, kind)?;
         self.kinds.push(kind);
         write(&mut file, bytes)?;
         crash_point::reached();
@@ -174,7 +171,8 @@ impl CleanedSegment {
     /// Removes the files, because the segment is not needed.
     pub fn discard(self) -> io::Result<()> {
         for kind in &self.kinds {
-            remove_if_there(&self.path(kind, folder::CLEANED))?;
+            self.folder
+                .without_rename(|| remove_if_there(&self.path(kind, folder::CLEANED)))?;
         }
         Ok(())
     }
@@ -182,6 +180,14 @@ impl CleanedSegment {
     fn path(&self, kind: &str, suffix: &str) -> PathBuf {
         with_suffix(&self.folder.file(self.base_offset, kind), suffix)
     }
+}
+
+fn create_file(folder: &Folder, base_offset: Offset, kind: &str) -> io::Result<File> {
+    folder.without_rename(|| {
+        let path = with_suffix(&folder.file(base_offset, kind), folder::CLEANED);
+        crash_point::reached();
+        File::create(path)
+    })
 }
 
 fn write(file: &mut File, bytes: &[u8]) -> io::Result<()> {

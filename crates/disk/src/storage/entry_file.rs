@@ -242,7 +242,10 @@ impl<const N: usize> EntryFile<N> {
         }
         crash_point::reached();
         system::sync_data(&*self.file.get(|| self.path())?)?;
-        self.flushed.store(count, Ordering::Release);
+        // If the file was truncated meanwhile, it needs another flush.
+        let _ = self
+            .flushed
+            .compare_exchange(flushed, count, Ordering::AcqRel, Ordering::Acquire);
         Ok(())
     }
 

@@ -1,7 +1,11 @@
 //! The folder of a partition and the names of its files. The folder can be renamed while its files are open.
 
+use crate::storage::replace::replace;
 use ottla_base::locks::RwLock;
+use ottla_base::system::crash_point;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -41,20 +45,43 @@ pub(crate) const SEGMENTS: &str = ".ottla_segments";
 
 /// The current path of a partition's folder.
 #[derive(Debug)]
-pub struct Folder(RwLock<Arc<Path>>);
+pub struct Folder {
+    path: RwLock<Arc<Path>>,
+    /// Locked for reading by `without_rename`, and for writing by `rename`.
+    name_in_use: RwLock<()>,
+}
 
 impl Folder {
     pub fn new(path: PathBuf) -> Folder {
-        Folder(RwLock::new(Arc::from(path)))
+        Folder {
+            path: RwLock::new(Arc::from(path)),
+            name_in_use: RwLock::default(),
+        }
     }
 
     pub fn path(&self) -> Arc<Path> {
-        self.0.read().clone()
+        self.path.read().clone()
     }
 
-    /// Notes the new path after the caller has renamed the folder.
-    pub(crate) fn moved_to(&self, path: PathBuf) {
-        *self.0.write() = Arc::from(path);
+    /// Renames the folder. Files that are open stay open.
+    pub(crate) fn rename(&self, to: PathBuf) -> io::Result<()> {
+        let _unused = self.name_in_use.write();
+        crash_point::reached();
+        std::fs::rename(self.path(), &to)?;
+        *self.path.write() = Arc::from(to);
+        Ok(())
+    }
+
+    /// Runs `act` while the folder keeps its name. Code that changes files without the log's writer lock needs this, because
+    /// the old path may lead to the folder of a new topic after a deletion.
+    pub(crate) fn without_rename<T>(&self, act: impl FnOnce() -> T) -> T {
+        let _in_use = holds(Rule::KeepFolderName).then(|| self.name_in_use.read());
+        act()
+    }
+
+    /// Replaces a small file in the folder, and flushes it.
+    pub(crate) fn store(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.without_rename(|| replace(&self.named(name), bytes, true))
     }
 
     /// Path of the file for an offset. Its name is the offset in 20 digits, followed by the suffix.

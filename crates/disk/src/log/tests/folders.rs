@@ -663,6 +663,21 @@ fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
 }
 
 #[test]
+fn a_copy_does_not_replace_a_log_whose_last_write_has_failed() {
+    let broker = Broker::start();
+    broker.create(0);
+    broker.fill(0, 3);
+    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
+    broker.copy();
+    let moving = broker.moving();
+    let _ = moving
+        .log
+        .log
+        .guarded::<()>(Err(std::io::ErrorKind::StorageFull.into()));
+    assert!(!broker.dirs.take_place(&moving, NOW).unwrap());
+}
+
+#[test]
 fn moving_a_followers_log_copies_uncommitted_records_and_truncations() {
     let broker = Broker::start();
     broker.create(0);
