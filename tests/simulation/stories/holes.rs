@@ -2,7 +2,7 @@
 
 use crate::admins::Admin;
 use crate::client::Client;
-use crate::cluster::CONTROLLER;
+use crate::cluster::{CONTROLLER, VERIFIES_LOGS};
 use crate::configs::{BROKER, TOPIC, set_config};
 use crate::damage::{
     Damage, clear_last_epoch, flip_bit, flip_in_last_batch, flip_second_offset, halve, nth_segment, segments, take_copy,
@@ -18,6 +18,7 @@ use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{chance, disk, net};
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, io};
@@ -35,10 +36,13 @@ pub const ALL: &[Story] = &[
         Box::pin(hole_reaches_beyond_the_leaders_end(stage))
     }),
     story("all-damaged-elsewhere", CLUSTER, |stage| {
-        Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0)))
+        Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0), false))
     }),
     story("all-damaged-in-compacted-log", CLUSTER, |stage| {
-        Box::pin(all_damaged_elsewhere(stage, PARTS.partition(0)))
+        Box::pin(all_damaged_elsewhere(stage, PARTS.partition(0), false))
+    }),
+    story("all-damaged-and-verified", CLUSTER, |stage| {
+        Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0), true))
     }),
     story("only-good-copy-is-fetched-again", CLUSTER, |stage| {
         Box::pin(only_good_copy_is_fetched_again(stage))
@@ -154,8 +158,9 @@ async fn stop_under_load(stage: &Stage, partition: Partition) {
     }
 }
 
-/// Each replica has a flipped bit in another segment. They notice that one after the other, when they lead.
-async fn all_damaged_elsewhere(stage: &Stage, partition: Partition) {
+/// Each replica has a flipped bit in another segment. They notice that one after the other, when they lead, unless they verify their logs.
+async fn all_damaged_elsewhere(stage: &Stage, partition: Partition, verifies: bool) {
+    VERIFIES_LOGS.store(verifies, Ordering::Relaxed);
     stage.write_sized(partition, 6, partition.topic.largest, PATIENCE).await;
     for (broker, number) in [(1, 1), (2, 2), (3, 3)] {
         stage.let_lead(broker).await;

@@ -187,6 +187,13 @@ impl Followed {
         unknown.into_iter().map(|(key, one)| (*key, one.leader_epoch)).collect()
     }
 
+    /// The partitions whose logs are known, and which are fetched without errors.
+    pub fn fetched(&self) -> Vec<(Key, LeaderEpoch)> {
+        let partitions = self.partitions.iter();
+        let fetched = partitions.filter(|(_, one)| one.standing.is_some() && one.failures == 0);
+        fetched.map(|(key, one)| (*key, one.leader_epoch)).collect()
+    }
+
     /// Whether `unknown` would return any log.
     pub fn has_unknown(&self, now: Uptime) -> bool {
         self.until(now) == Some(now)

@@ -54,8 +54,10 @@ pub struct Fetcher {
     /// Whether to wait for the next response even if new partitions arrive. Set if the last response had many records
     /// or was not waited for.
     busy: bool,
-    /// The number of failed and damaged logs when the logs were looked up.
+    /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
+    /// Value of `Brokers::damaged_followers` when repairs were last begun.
+    damaged_logs: usize,
 }
 
 /// What was requested for a partition, and the response.
@@ -82,6 +84,7 @@ impl Fetcher {
             failures: 0,
             busy: false,
             failed_logs: 0,
+            damaged_logs: 0,
         }
     }
 
@@ -104,10 +107,9 @@ impl Fetcher {
 
     /// Looks up the state of logs that are new to this fetcher. Some of them must be created first.
     fn look(&mut self) {
-        // A partition without new records is fetched without a look at its log. If that is damaged or its disk has failed, those
-        // fetches would keep it in the ISR.
-        let damaged_logs = self.around.brokers.damaged_followers.load(Ordering::Acquire);
-        let failed_logs = self.around.replicas.failures() + damaged_logs;
+        // A partition without new records is fetched without a look at its log. If its disk has failed, those fetches
+        // would keep it in the ISR.
+        let failed_logs = self.around.replicas.failures();
         if std::mem::replace(&mut self.failed_logs, failed_logs) != failed_logs {
             self.post.followed.lock().forget_logs();
         }
@@ -186,7 +188,20 @@ impl Fetcher {
         if !lost.is_empty() {
             self.find_ranges(lost, &image, &config).await?;
         }
+        self.begin_repairs();
         Ok(())
+    }
+
+    /// Call this when the leader has answered (`replication/verification.rs`).
+    fn begin_repairs(&mut self) {
+        let damaged_logs = self.around.brokers.damaged_followers.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.damaged_logs, damaged_logs) == damaged_logs {
+            return;
+        }
+        let fetched = self.post.followed.lock().fetched();
+        for (key, epoch) in fetched {
+            self.settle(&key, epoch, self.act(&key, |partition| partition.begin_repair(epoch)));
+        }
     }
 
     /// The identity for the next request. The broker epoch is read each time, because it changes if the broker

@@ -2,7 +2,7 @@
 //!
 //! A start checks little more than what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
 //! in one of three ways: a batch header cannot be read, a client fetches the same offset again because it has found a wrong
-//! checksum or the response broke off, or `chores/verifying.rs` gets there.
+//! checksum or the response broke off, or `verification.rs` gets there.
 
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::{Held, Partition};
@@ -24,15 +24,6 @@ use tracing::warn;
 const PIECE: usize = 64 << 10;
 /// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
 const MOST_CHECKED: u32 = 8 << 20;
-/// How many bytes `verify_beginning` reads, unless one batch is larger.
-const VERIFIED_AT_ONCE: u32 = 1 << 20;
-
-/// Result of `Partition::verify_beginning`.
-pub(crate) struct Verified {
-    /// Where to continue.
-    pub next_offset: Offset,
-    pub bytes: usize,
-}
 
 /// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each other's
 /// note; a reader that is stuck will ask again.
@@ -65,20 +56,8 @@ impl Partition {
         marked.map(|()| true)
     }
 
-    /// Marks the log of a follower as doubtful if `verify_beginning` has found damage. The fetcher does that between two requests,
-    /// because a request that still names the old end of the log would take this replica back into the ISR.
-    pub(super) fn take_over_damage(&self, log: &Log) -> io::Result<()> {
-        let damaged = &self.as_follower.damaged_at;
-        let offset = damaged.load(Ordering::Acquire);
-        if offset >= 0 {
-            may_take_long(|| self.mark_doubtful(log, offset, "it is copied again"))?;
-            damaged.store(-1, Ordering::Release);
-        }
-        Ok(())
-    }
-
-    /// Also has the damage reported to the controller.
-    fn mark_doubtful(&self, log: &Log, offset: Offset, consequence: &str) -> io::Result<()> {
+    /// Marks the log as doubtful, and has that reported to the controller.
+    pub(super) fn mark_doubtful(&self, log: &Log, offset: Offset, consequence: &str) -> io::Result<()> {
         if log
             .doubt_around(offset)
             .inspect_err(|error| log.check_disk_error(error))?
@@ -90,36 +69,6 @@ impl Partition {
             self.brokers.damage_found.notify_one();
         }
         Ok(())
-    }
-
-    /// Reads the first batches at these offsets. If they are damaged, the log is copied again from there on, so nothing is left to verify.
-    /// The caller has checked that other replicas are in sync. Returns `None` if it has to try again later.
-    pub(crate) fn verify_beginning(&self, offsets: Range<Offset>) -> Option<Verified> {
-        let log = self.log();
-        if log.doubtful_from().is_some() || !self.brokers.can_report_log_dirs() {
-            return None;
-        }
-        let from = offsets.start.max(log.log_start());
-        match verify_batches(&log, from..offsets.end) {
-            Err(error) if error.is_damage() => {
-                let is_handled = self.step_aside(from).ok()? || self.leave_to_fetcher(from);
-                is_handled.then_some(Verified {
-                    next_offset: offsets.end,
-                    bytes: 0,
-                })
-            }
-            verified => verified.ok(),
-        }
-    }
-
-    /// Returns `false` if this replica leads.
-    fn leave_to_fetcher(&self, damaged: Offset) -> bool {
-        let follows = !self.held().role.leads;
-        if follows {
-            self.as_follower.damaged_at.store(damaged, Ordering::Release);
-            self.brokers.damaged_followers.fetch_add(1, Ordering::Release);
-        }
-        follows
     }
 
     /// The error code for a read that has failed. After damage, this replica steps aside if it can. If that fails, the next
@@ -305,21 +254,6 @@ fn is_unreadable(range: &FileRange) -> bool {
     })
 }
 
-/// Reads the first batches at these offsets, and fails if they are damaged.
-fn verify_batches(log: &Log, offsets: Range<Offset>) -> Result<Verified, ReadError> {
-    // The log may have been truncated since the offsets were chosen.
-    let slice = log.read(offsets.start.min(log.end_offset()), VERIFIED_AT_ONCE, true, offsets.end)?;
-    let bytes = slice.bytes()?;
-    if bytes.len() < slice.length() as usize || has_damaged_batch(log, slice.first_offset, &bytes) {
-        return Err(ReadError::Corrupt);
-    }
-    let last = batches(&bytes).last();
-    Ok(Verified {
-        next_offset: last.map_or(offsets.end, |last| last.header.next_offset()),
-        bytes: bytes.len(),
-    })
-}
-
 /// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that need
 /// not be the first one.
 fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
@@ -331,7 +265,7 @@ fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
 }
 
 /// Whether a batch has a wrong checksum, or an impossible format, base offset or leader epoch. No checksum covers these fields.
-fn has_damaged_batch(log: &Log, first_offset: Offset, bytes: &[u8]) -> bool {
+pub(super) fn has_damaged_batch(log: &Log, first_offset: Offset, bytes: &[u8]) -> bool {
     let mut expected = first_offset;
     let mut has_wrong_offset = |header: &BatchHeader| {
         header.base_offset < std::mem::replace(&mut expected, header.next_offset()) || expected > log.end_offset()

@@ -7,6 +7,7 @@
 //! fetch request is built.
 
 use crate::replication::partition::{Held, Partition};
+use crate::replication::verification::Repair;
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
@@ -52,8 +53,7 @@ pub(super) struct FollowerMemory {
     flushed_in: AtomicI32,
     /// Its leader, if that has fewer records (`comparing.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
     pub ahead_of: AtomicI32,
-    /// The offset of damage that the fetcher has not seen yet (`damage.rs`), or -1.
-    pub damaged_at: AtomicI64,
+    pub repair: Repair,
     /// Whether a `FetcherClaim` exists.
     is_claimed: AtomicBool,
 }
@@ -79,7 +79,7 @@ impl FollowerMemory {
             uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
             ahead_of: AtomicI32::new(-1),
-            damaged_at: AtomicI64::new(-1),
+            repair: Repair::new(),
             is_claimed: AtomicBool::new(false),
         }
     }
@@ -197,7 +197,6 @@ impl Partition {
     pub fn standing(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
         self.follow(epoch, |held| {
             let (log, now) = (&held.log, self.brokers.date());
-            self.take_over_damage(log).map_err(storage_error)?;
             if !holds(Rule::FlushBeforeConfirming) {
                 return Ok(());
             }
@@ -232,6 +231,9 @@ impl Partition {
             let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
             seen = committed > before;
+            if self.as_follower.repair.is_copying() && committed >= fetched.high_watermark {
+                self.as_follower.repair.end();
+            }
             // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
             if held.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
@@ -563,7 +565,7 @@ pub(super) fn from_negative(log_start: Offset) -> Option<i64> {
     (log_start < 0).then(|| -1 - log_start)
 }
 
-fn storage_error(error: io::Error) -> Rejection {
+pub(super) fn storage_error(error: io::Error) -> Rejection {
     Rejection::new(ErrorCode::KafkaStorageError, error.to_string())
 }
 

@@ -460,12 +460,11 @@ impl Hosting {
         // A log that is about to move counts as being in its new log dir, once the controller has that on record.
         let target = self.dirs.target_of(&topic.name, known.index);
         let target = target.filter(|target| known.directory_of(self.node_id) == Some(*target));
-        let is_ahead = || {
-            let partition = self.replicas.get(topic.id, known.index);
-            partition.is_some_and(|partition| partition.is_ahead_of(known.leader))
-        };
+        let partition = self.replicas.get(topic.id, known.index);
+        let partition = partition.as_deref();
         let own = hosted.map(|hosted| OwnLog {
-            is_ahead: is_ahead(),
+            is_ahead: partition.is_some_and(|partition| partition.is_ahead_of(known.leader)),
+            is_copying: partition.is_some_and(|partition| partition.as_follower.repair.is_copying()),
             directory: target.or(hosted.dir.id()),
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,

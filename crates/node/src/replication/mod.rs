@@ -2,8 +2,8 @@
 //!
 //! Begin with `partition`, which is one replica with its role and its log. `in_sync` and `leader` are its leader's
 //! side, and `following` is its follower's side. `comparing` and `damage` let a leader whose log is incomplete make way for
-//! a follower. `replicas` finds a partition for a request, and `hosting` creates and removes partitions when the metadata
-//! changes.
+//! a follower, and `verification` looks for damage that no client has read. `replicas` finds a partition for a request,
+//! and `hosting` creates and removes partitions when the metadata changes.
 
 pub mod brokers;
 mod comparing;
@@ -21,4 +21,5 @@ pub(crate) mod settings;
 pub(crate) mod throttles;
 pub(crate) mod traffic;
 pub(crate) mod transactions;
+mod verification;
 pub(crate) mod waiting;

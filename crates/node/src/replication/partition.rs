@@ -223,7 +223,7 @@ impl Partition {
         let is_last_in_sync = known.isr.len() == 1;
         // A replica that a leader of last resort has taken into the ISR may be elected before that one has left it.
         let is_successor = self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0 && holds(Rule::TakeBackInHandover);
-        if is_elected && (is_last_in_sync || is_successor) {
+        if is_elected && (is_last_in_sync || is_successor || self.as_follower.repair.is_copying()) {
             self.take_back_spares(known.leader_epoch);
         }
         let mut held = self.held.write();
@@ -252,9 +252,13 @@ impl Partition {
             self.as_follower.refusals.store(0, Ordering::Relaxed);
         }
         // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
-        // replica that is alone in the ISR after a restart.
-        if held.is_in_isr && !was_in_isr && !is_last_in_sync && !self.is_ahead_of(known.leader) {
+        // replica that is alone in the ISR after a restart, or one that a late request has taken into it.
+        let may_need_spares = is_last_in_sync || self.is_ahead_of(known.leader) || self.as_follower.repair.is_copying();
+        if held.is_in_isr && !was_in_isr && !may_need_spares {
             held.log.drop_spares();
+        }
+        if is_elected {
+            self.as_follower.repair.end();
         }
         // Only other replicas could remove their records because of a wrong log dir.
         held.directory = known

@@ -61,6 +61,8 @@ pub struct OwnLog {
     pub has_spares: bool,
     /// Whether it has more records than the leader, which makes way for it.
     pub is_ahead: bool,
+    /// Whether it is known not to have caught up, even if it is in the ISR (`verification.rs`).
+    pub is_copying: bool,
 }
 
 impl Placements {
@@ -133,7 +135,7 @@ impl Placements {
         // If this replica leads, its records are all that is left, unless a follower in the ISR has what is damaged here.
         let steps_aside = known.isr.len() > 1 && own.is_some_and(|log| log.is_doubtful);
         let leads = known.leader == self.node_id && !steps_aside;
-        let has_copied = loss.is_out && known.isr.contains(&self.node_id);
+        let has_copied = loss.is_out && known.isr.contains(&self.node_id) && own.is_some_and(|log| !log.is_copying);
         let is_whole = (leads || has_copied) && own.is_some_and(|log| !log.is_doubtful);
         // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
         // have more. One with spares takes them back if it is elected.
@@ -228,6 +230,7 @@ mod tests {
         is_empty: false,
         has_spares: false,
         is_ahead: false,
+        is_copying: false,
     };
 
     fn partition(directory: Uuid, leader: NodeId, isr: &[NodeId], eligible: &[NodeId]) -> Partition {
@@ -312,6 +315,19 @@ mod tests {
         let known = partition(directory::LOST, OTHER, &[OTHER, OWN], &[]);
         for _ in 0..2 {
             assert_eq!(told_after(&placements, &known, WHOLE), Some(directory::LOST));
+        }
+    }
+
+    #[test]
+    fn a_replica_that_joins_the_isr_in_the_middle_of_its_copy_is_reported_as_lost_again() {
+        let placements = lacking();
+        let copying = OwnLog {
+            is_copying: true,
+            ..WHOLE
+        };
+        for (isr, told) in [(&[OTHER][..], None), (&[OTHER, OWN], Some(directory::LOST))] {
+            let known = partition(directory::LOST, OTHER, isr, &[]);
+            assert_eq!(told_after(&placements, &known, copying), told);
         }
     }
 

@@ -25,21 +25,22 @@ fn response(records: Bytes, high_watermark: Offset, log_start: Offset) -> Fetche
     }
 }
 
-/// A log of ten records, of which the last five are doubtful.
-fn doubtful(folder: &Scratch) -> Partition {
+/// A log of ten records.
+fn intact(folder: &Scratch) -> Partition {
     let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
     let log = Log::create(place, Arc::default(), 0).unwrap();
     for offset in 0..10 {
-        let mut batch = BatchBuilder::new(BatchSpec {
-            base_offset: offset,
-            ..BatchSpec::default()
-        });
-        batch.push(0, None, Some(b"value"), &[]);
-        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        log.append_as_follower(&record_of_epoch(offset, 0), 0, 0).unwrap();
     }
-    log.doubt(5).unwrap();
     let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
     Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers)
+}
+
+/// A log of ten records, of which the last five are doubtful.
+fn doubtful(folder: &Scratch) -> Partition {
+    let partition = intact(folder);
+    partition.log().doubt(5).unwrap();
+    partition
 }
 
 #[test]
@@ -674,7 +675,7 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
     log.flush(1, 0).unwrap();
     log.truncate_fully_to_copy(0, 0).unwrap();
     let flushed = [0, 1, 2].map(|offset| {
-        let fetched = response(record_at(offset), 2, 0);
+        let fetched = response(record_of_epoch(offset, 0), 2, 0);
         partition.append_fetched(1, &fetched, 0).unwrap();
         log.recovery_point()
     });
@@ -685,17 +686,8 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
 fn a_response_is_not_appended_after_doubtful_records_were_cut() {
     let folder = Scratch::make().unwrap();
     let partition = doubtful(&folder);
-    partition.follow_metadata(&metadata::Partition {
-        leader: LEADER,
-        leader_epoch: 1,
-        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
-    });
-    let mut batch = BatchBuilder::new(BatchSpec {
-        base_offset: 10,
-        ..BatchSpec::default()
-    });
-    batch.push(0, None, Some(b"value"), &[]);
-    let _ = partition.append_fetched(1, &response(batch.finish(Compression::NONE), 11, 0), 0);
+    partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
+    let _ = partition.append_fetched(1, &response(record_of_epoch(10, 0), 11, 0), 0);
     assert_eq!(partition.standing(1).unwrap().end, 5);
 }
 
@@ -712,4 +704,63 @@ fn a_request_that_waits_for_a_change_of_the_role_does_not_hold_up_other_tasks() 
     steps.recv().unwrap();
     runtime.spawn(async move { sender.send(()) });
     assert!(steps.recv_timeout(std::time::Duration::from_secs(60)).is_ok());
+}
+
+/// A follower in the ISR with ten records, one of which has another byte at this position of its batch.
+fn damaged(folder: &Scratch, offset: u64, position: u64) -> Partition {
+    let partition = intact(folder);
+    let log = partition.log();
+    let file = std::fs::File::options()
+        .write(true)
+        .open(log.path().join("00000000000000000000.log"));
+    std::os::unix::fs::FileExt::write_all_at(&file.unwrap(), &[64], offset * log.size() / 10 + position).unwrap();
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
+    partition
+}
+
+fn follows_with(directory: Uuid, isr: Vec<NodeId>) -> metadata::Partition {
+    metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![directory, Uuid::ONE], isr)
+    }
+}
+
+#[test]
+fn a_damaged_follower_keeps_its_spares_if_a_late_request_takes_it_into_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 5, 65);
+    assert!(partition.verify_beginning(0..10).is_none());
+    assert_eq!(
+        partition.standing(1).unwrap().end,
+        10,
+        "the leader has not answered yet"
+    );
+    assert_eq!(partition.begin_repair(1).unwrap().end, 0);
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
+    partition.copy_again(1, 0).unwrap();
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
+    assert!(partition.log().end_of_spares().is_some());
+    for (offset, is_copying) in [(0, true), (1, false)] {
+        partition
+            .append_fetched(1, &response(record_of_epoch(offset, 0), 2, 0), 0)
+            .unwrap();
+        assert_eq!(partition.as_follower.repair.is_copying(), is_copying);
+    }
+}
+
+#[test]
+fn verification_does_not_skip_records_after_a_raised_base_offset() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 9, 7);
+    let log = partition.log();
+    log.roll(0).unwrap();
+    for offset in 10..100 {
+        log.append_as_follower(&record_of_epoch(offset, 0), 0, 0).unwrap();
+    }
+    let mut from = 0;
+    while let Some(verified) = partition.verify_beginning(from..100) {
+        from = verified.next_offset;
+        assert!(from < 10);
+    }
 }
