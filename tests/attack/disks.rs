@@ -129,3 +129,33 @@ fn a_move_that_a_disk_refuses_leaves_no_folder() {
         .map(|entry| entry.unwrap().file_name());
     assert!(!names.any(|name| name.to_string_lossy().ends_with("-future")));
 }
+
+#[test]
+fn a_stopping_broker_closes_its_connections_before_it_waits_for_a_disk() {
+    let folder = TestFolder::make();
+    let faults = Faults::new(folder.path());
+    let broker = faults.under(Start::on(&folder.join("data"))).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(
+        client
+            .create_topic("hangs", 1, &[("segment.bytes", "1048576")])
+            .unwrap(),
+        0
+    );
+    client.await_leaders().unwrap();
+    faults.only_in("hangs-0/00000000000000000000.log");
+    faults.syncs_take(PATIENCE * 10);
+    for _ in 0..2 {
+        let produced = client.produce("hangs", 0, batch("r", 1, 600_000, BatchSpec::default()));
+        assert_eq!(produced.unwrap().error_code, 0);
+    }
+    let until = Instant::now() + PATIENCE;
+    while faults.syncs() == 0 {
+        assert!(Instant::now() < until, "the segment is not flushed");
+        std::thread::yield_now();
+    }
+    broker.signal(rustix::process::Signal::TERM);
+    while client.metadata().is_ok() {
+        assert!(Instant::now() < until, "the broker still serves clients");
+    }
+}

@@ -67,7 +67,8 @@ fn flip_in_batch(folder: &Path, history: &History) -> io::Result<Option<String>>
         if fits_into_gap(folder, offset, &moved)? {
             return Ok(None);
         }
-        history.note_flipped_offset(moved.crc, moved.base_offset);
+        let partition = folder.file_stem().unwrap_or_default().to_string_lossy();
+        history.note_flipped_offset(&partition, moved.crc, moved.base_offset);
     }
     flip_bits_at(&file, start + byte, 1 << bit)?;
     let file = file.display();

@@ -36,8 +36,9 @@ struct State {
     expects_wrong_checksums: bool,
     /// The broker in whose files any bit may flip.
     flips_in: Option<HostId>,
-    /// The checksum and the wrong base offset of each batch whose base offset was changed.
-    flipped_offsets: BTreeSet<(u32, i64)>,
+    /// The partition, the checksum and the wrong base offset of each batch whose base offset was changed. The markers of a transaction
+    /// have the same checksum in all partitions.
+    flipped_offsets: BTreeSet<(String, u32, i64)>,
     wrong: Vec<String>,
     /// Faults of this run, printed if it fails.
     faults: Vec<String>,
@@ -187,12 +188,12 @@ impl History {
 
     /// No checksum covers the base offset, and brokers send files without reading them. So a real consumer can get such a batch at the wrong
     /// offset. The simulated ones fetch it again, and so they hang if the damage spreads or is never repaired.
-    pub fn note_flipped_offset(&self, checksum: u32, wrong: i64) {
-        self.lock().flipped_offsets.insert((checksum, wrong));
+    pub fn note_flipped_offset(&self, partition: &str, checksum: u32, wrong: i64) {
+        self.lock().flipped_offsets.insert((partition.into(), checksum, wrong));
     }
 
-    pub fn has_flipped_offset(&self, header: &BatchHeader) -> bool {
-        self.lock().flipped_offsets.contains(&(header.crc, header.base_offset))
+    pub fn has_flipped_offset(&self, partition: &str, header: &BatchHeader) -> bool {
+        self.lock().flipped_offsets.contains(&(partition.into(), header.crc, header.base_offset))
     }
 
     pub fn wrong_checksum(&self, offset: i64) {

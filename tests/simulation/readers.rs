@@ -109,7 +109,7 @@ pub async fn earliest(client: &mut Client, partition: Partition) -> i64 {
 
 /// Returns the offsets and values of records that are neither aborted nor control records, and the offset after the
 /// last batch.
-fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, String)>, i64) {
+fn records(partition: &str, data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, String)>, i64) {
     let Some(Records::Bytes(bytes)) = &data.records else {
         return (Vec::new(), from);
     };
@@ -118,7 +118,7 @@ fn records(data: &PartitionData, from: i64, history: &History) -> (Vec<(i64, Str
     let (mut aborted, mut open) = (aborted.into_iter().peekable(), BTreeSet::new());
     let (mut found, mut next) = (Vec::new(), from);
     for batch in batches(bytes) {
-        if !batch.is_intact() || history.has_flipped_offset(&batch.header) {
+        if !batch.is_intact() || history.has_flipped_offset(partition, &batch.header) {
             history.wrong_checksum(batch.header.base_offset);
             break;
         }
@@ -205,7 +205,7 @@ pub async fn keep_reading(partition: Partition, history: Arc<History>, stop: wat
             // A single node may have lost these records meanwhile.
             continue;
         }
-        let (found, next) = records(&data, at, &history);
+        let (found, next) = records(&partition.to_string(), &data, at, &history);
         for (offset, value) in found {
             history.read(partition, offset, &value);
         }
@@ -243,7 +243,7 @@ pub async fn read_from(
     loop {
         match fetch(client, source, at).await {
             Ok(data) if data.error_code == 0 => {
-                let (found, next) = records(&data, at, history);
+                let (found, next) = records(&format!("{name}-{index}"), &data, at, history);
                 all.extend(found);
                 at = next;
                 if data.high_watermark <= at {

@@ -261,7 +261,7 @@ impl Node {
         let config = self.services.metadata.config();
         self.watching.iter().for_each(|watching| watching.is_open(false));
         let stopped = match self.broker {
-            Some(broker) => Some(broker.stop(config.controlled_shutdown_enable()).await),
+            Some(broker) => Some(broker.stop(config.controlled_shutdown_enable(), &self.listening).await),
             None => None,
         };
         self.registering.iter().for_each(JoinHandle::abort);
@@ -350,7 +350,7 @@ impl Broker {
 
     /// Stops the broker. If `hands_over`, a controlled shutdown first moves its leaderships to other brokers. Returns
     /// the broker epoch for the clean shutdown file, and the tasks that must run on until the listeners are closed.
-    async fn stop(mut self, hands_over: bool) -> (i64, Tasks<()>) {
+    async fn stop(mut self, hands_over: bool, listening: &Listening) -> (i64, Tasks<()>) {
         self.stop_chores.send_replace(true);
         while self.chores.reporting.join_next().await.is_some() {}
         let epoch = self.lifecycle.broker_epoch();
@@ -361,6 +361,8 @@ impl Broker {
                 lifecycle.fall_silent().await
             }
         }
+        // Before any wait for a disk, because this broker may not learn that others lead now, and would go on acknowledging records.
+        listening.close_clients().await;
         // Only now, because a disk that hangs must not keep the partitions of other disks here.
         while self.chores.working.join_next().await.is_some() {}
         // The coordinators write to logs, so they stop before the logs are closed.

@@ -19,7 +19,6 @@ use ottla_base::system::simulated::{chance, disk, net};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, io};
 use tokio::sync::watch;

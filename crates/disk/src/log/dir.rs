@@ -244,7 +244,9 @@ impl Dir {
 
     /// Removes the lock file after a clean shutdown. A dir that has failed keeps it.
     pub(crate) fn unlock(&self) {
-        if self.lock.lock().take().is_some() && self.is_online() {
+        // The lock is released last. Otherwise the next process could lock the file that is about to be removed.
+        let lock = self.lock.lock().take();
+        if lock.is_some() && self.is_online() {
             // If the lock file stays, the next start can still lock it.
             let _ = remove_if_there(&self.path.join(LOCK));
         }

@@ -33,6 +33,7 @@ pub struct LogDirs {
     pub(crate) pool: Arc<FilePool>,
     attention: Arc<Notify>,
     sealed: Arc<Notify>,
+    failure: Arc<Notify>,
     table: RwLock<Table>,
     /// Held while the lists of lost replicas are read and written again.
     pub(crate) listing_losses: Mutex<()>,
@@ -99,6 +100,7 @@ impl LogDirs {
             dirs,
             pool,
             attention: Arc::default(),
+            failure: Arc::default(),
             sealed: Arc::default(),
             table: RwLock::default(),
             listing_losses: Mutex::default(),
@@ -121,9 +123,14 @@ impl LogDirs {
         (self.opened.load(Ordering::Relaxed), self.found.load(Ordering::Relaxed))
     }
 
-    /// Notified when a log has failed, when a log begins to move, and when files are waiting to be deleted.
+    /// Notified when a log begins to move, and when files are waiting to be deleted.
     pub fn attention(&self) -> &Arc<Notify> {
         &self.attention
+    }
+
+    /// Notified when `collect_failed` has something to do.
+    pub fn failure(&self) -> &Notify {
+        &self.failure
     }
 
     /// Notified when a segment is full, so that it is flushed soon. Recovery after a crash then need not read it again.
@@ -158,14 +165,31 @@ impl LogDirs {
     }
 
     /// Keeps a partition without a log from being created anew, if a log dir is offline that may hold its records.
-    pub fn await_offline_dir(&self, topic: &str, partition: PartitionId) {
+    pub fn await_offline_dir(&self, (topic, partition): (&str, PartitionId), topic_id: Uuid) {
         let offline = self.dirs.iter().find(|dir| !dir.is_online());
         let mut table = self.table_mut();
         if let Some(dir) = offline.filter(|_| table.logs.get(topic, partition).is_none()).cloned() {
             let reason = format!("its records may be in {}, which is offline", dir.path().display());
             let key = (topic.to_string(), partition);
-            table.broken.entry(key).or_insert(Broken { dir, reason });
+            table.broken.entry(key).or_insert(Broken {
+                dir,
+                reason,
+                topic_id: Some(topic_id),
+            });
         }
+    }
+
+    /// The topic name, topic id and partition of each replica, including those whose logs are unusable.
+    pub fn replicas(&self) -> Vec<(String, Uuid, PartitionId)> {
+        let table = self.table();
+        let open = table
+            .logs
+            .iter()
+            .map(|Hosted { log, .. }| (log.topic().to_string(), log.topic_id(), log.partition()));
+        let broken = table.broken.iter();
+        let broken =
+            broken.filter_map(|((topic, partition), broken)| Some((topic.clone(), broken.topic_id?, *partition)));
+        open.chain(broken).collect()
     }
 
     /// Every log, without the copies that are being made.
@@ -224,6 +248,7 @@ impl LogDirs {
                 let broken = Broken {
                     dir,
                     reason: reason.clone(),
+                    topic_id: Some(topic_id),
                 };
                 table.broken.insert((topic.to_string(), partition), broken);
                 return Err(refuse(reason));
@@ -264,6 +289,7 @@ impl LogDirs {
             kept: Some(Kept {
                 dir: Arc::downgrade(dir),
                 sealed: self.sealed.clone(),
+                failure: self.failure.clone(),
             }),
         }
     }
@@ -385,10 +411,10 @@ impl LogDirs {
         rejection
     }
 
-    /// Lets housekeeping take the dir offline if the error concerns its whole disk.
+    /// Lets `collect_failed` take the dir offline if the error concerns its whole disk.
     fn note_failure(&self, dir: &Dir, error: &io::Error, reason: &str) {
         if limits::is_of_disk(error) && dir.failure.set(reason.to_owned()).is_ok() {
-            self.attention.notify_one();
+            self.failure.notify_one();
         }
     }
 
@@ -419,6 +445,7 @@ impl LogDirs {
                 let broken = Broken {
                     dir: dir.clone(),
                     reason: format!("log dir {} is offline", dir.path().display()),
+                    topic_id: Some(log.topic_id()),
                 };
                 table.broken.insert((log.topic().to_string(), log.partition()), broken);
             }

@@ -69,7 +69,7 @@ const CLEANED: (&str, OffsetOf) = (checkpoint::CLEANER_OFFSETS, |hosted| hosted.
 
 impl LogDirs {
     /// Deletes old segments of all logs.
-    pub fn apply_retention(&self, now: Timestamp) -> Vec<FailedDir> {
+    pub fn apply_retention(&self, now: Timestamp) {
         self.each(|hosted| {
             if hosted.log.cleaning.defer_retention() {
                 return Ok(());
@@ -79,12 +79,12 @@ impl LogDirs {
     }
 
     /// Flushes closed segments, and the active ones if `flush.ms` has passed.
-    pub fn flush(&self, now: Timestamp) -> Vec<FailedDir> {
+    pub fn flush(&self, now: Timestamp) {
         self.each(|hosted| hosted.log.flush_if_due(now))
     }
 
     /// Flushes the logs in this dir whose `flush.ms` has passed. It does not wait for the full segments of other logs.
-    pub fn flush_by_time(&self, dir: &Arc<Dir>, now: Timestamp) -> Vec<FailedDir> {
+    pub fn flush_by_time(&self, dir: &Arc<Dir>, now: Timestamp) {
         self.each(|Hosted { log, dir: own, .. }| {
             let is_due = Arc::ptr_eq(own, dir) && log.has_waited_for_flush(now);
             if is_due { log.flush_if_due(now) } else { Ok(()) }
@@ -108,35 +108,41 @@ impl LogDirs {
     }
 
     /// Called every 60 s and at shutdown.
-    pub fn checkpoint_recovery_points(&self) -> Vec<FailedDir> {
+    pub fn checkpoint_recovery_points(&self) {
         self.checkpoint(&KEPT[0])
     }
 
     /// Called every 5 s and at shutdown. This also stores the topic ids of new logs.
-    pub fn checkpoint_high_watermarks(&self) -> Vec<FailedDir> {
-        [KEPT[1], TOPIC_IDS]
-            .iter()
-            .flat_map(|kept| self.checkpoint(kept))
-            .collect()
+    pub fn checkpoint_high_watermarks(&self) {
+        self.checkpoint(&KEPT[1]);
+        self.checkpoint(&TOPIC_IDS);
     }
 
     /// Writes and flushes a small file, and takes the log dir offline if that fails. This holds no lock, so a disk
     /// that hangs blocks only the caller.
-    pub fn probe(&self, dir: &Arc<Dir>) -> Option<FailedDir> {
-        let error = replace(&dir.path().join(PROBE), b"\n", true).err()?;
-        (!limits::is_out_of_files(&error) && dir.is_online()).then(|| self.failed(dir, error.to_string()))
+    pub fn probe(&self, dir: &Arc<Dir>) {
+        if let Err(error) = replace(&dir.path().join(PROBE), b"\n", true)
+            && !limits::is_out_of_files(&error)
+            && dir.is_online()
+        {
+            self.take_offline(dir, error.to_string());
+        }
     }
 
     /// Takes a log dir offline if its path now leads to another one, for example because a disk was mounted there too late. Files
     /// are found by their path, so those of the other log dir would be overwritten or deleted.
-    pub fn check_identity(&self, dir: &Arc<Dir>) -> Option<FailedDir> {
-        let found = meta_properties::read(dir.path()).ok()??;
-        let is_other = found.directory_id.is_some() && dir.id().is_some() && found.directory_id != dir.id();
-        (is_other && dir.is_online()).then(|| self.failed(dir, "another log dir has taken its place".into()))
+    pub fn check_identity(&self, dir: &Arc<Dir>) {
+        let found = meta_properties::read(dir.path())
+            .ok()
+            .flatten()
+            .and_then(|found| found.directory_id);
+        if found.is_some() && dir.id().is_some() && found != dir.id() && dir.is_online() {
+            self.take_offline(dir, "another log dir has taken its place".into());
+        }
     }
 
     /// Called every 60 s and at shutdown.
-    pub fn checkpoint_log_starts(&self) -> Vec<FailedDir> {
+    pub fn checkpoint_log_starts(&self) {
         self.checkpoint(&KEPT[2])
     }
 
@@ -149,7 +155,7 @@ impl LogDirs {
     }
 
     /// Removes files and folders whose deletion delay has passed.
-    pub fn delete_expired(&self, now: Timestamp) -> Vec<FailedDir> {
+    pub fn delete_expired(&self, now: Timestamp) {
         self.dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
         let due: Vec<_> = {
             let mut table = self.table_mut();
@@ -193,13 +199,16 @@ impl LogDirs {
         !self.table().doomed.is_empty() || self.all().iter().any(|hosted| hosted.log.awaits_deletion())
     }
 
-    /// Takes the log dirs offline in which a write has failed, or the creation of a log.
+    /// Takes the log dirs offline in which a write has failed, or the creation of a log. Returns all that have gone offline since
+    /// the last call. Call this whenever `failure` is notified.
     pub fn collect_failed(&self) -> Vec<FailedDir> {
-        let mut failed = self.each(|hosted| hosted.log.usable());
+        self.each(|hosted| hosted.log.usable());
         for dir in self.dirs().iter().filter(|dir| dir.is_online()) {
-            failed.extend(dir.failure.get().map(|reason| self.failed(dir, reason.clone())));
+            if let Some(reason) = dir.failure.get() {
+                self.take_offline(dir, reason.clone());
+            }
         }
-        failed
+        std::mem::take(&mut self.table_mut().failed)
     }
 
     /// Clean shutdown: closes all logs, writes the checkpoints, then the marker of the clean shutdown, and removes the
@@ -211,40 +220,49 @@ impl LogDirs {
             // If a log fails here, `usable` below reports it.
             let _ = hosted.log.close(now);
         });
-        let mut failed = self.each(|hosted| {
+        self.each(|hosted| {
             if hosted.log.is_failed() {
                 hosted.log.usable()
             } else {
                 Ok(())
             }
         });
-        for kept in &KEPT {
-            failed.extend(self.checkpoint(kept));
-        }
-        failed.extend(self.checkpoint(&CLEANED));
+        KEPT.iter().chain([&CLEANED]).for_each(|kept| self.checkpoint(kept));
         for (name, number) in CLOSED {
-            failed.extend(self.each_dir(number, |dir, mut numbers| {
+            let written = self.write_offsets(number, |dir, mut numbers| {
                 numbers.insert(stop_key(), broker_epoch);
                 numbers.extend(self.broken_in(dir).into_iter().map(|log| (log, NOT_OPENED)));
                 dir.write_checkpoint(name, numbers)
-            }));
+            });
+            // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for a restored one.
+            for (dir, error) in written
+                .into_iter()
+                .filter_map(|(dir, written)| Some((dir, written.err()?)))
+            {
+                self.take_offline(&dir, error.to_string());
+            }
         }
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             if let Err(error) = dir.write_clean_stop(broker_epoch) {
-                failed.push(self.failed(dir, error.to_string()));
+                self.take_offline(dir, error.to_string());
             }
         }
         self.dirs.iter().for_each(|dir| dir.unlock());
-        failed
+        std::mem::take(&mut self.table_mut().failed)
     }
 
     /// Writes up to which offset each log was compacted. If nothing has changed, the file is not written.
-    pub fn checkpoint_cleaned(&self) -> Vec<FailedDir> {
+    pub fn checkpoint_cleaned(&self) {
         self.checkpoint(&CLEANED)
     }
 
-    fn checkpoint(&self, (name, offset): &(&'static str, OffsetOf)) -> Vec<FailedDir> {
-        self.each_dir(*offset, |dir, offsets| self.write_checkpoint(dir, name, offsets))
+    /// Writes one number per log to each log dir. A dir that cannot be written to goes offline.
+    fn checkpoint(&self, (name, offset): &(&'static str, OffsetOf)) {
+        for (dir, written) in self.write_offsets(*offset, |dir, offsets| self.write_checkpoint(dir, name, offsets)) {
+            if let Some(error) = written.err().filter(|error| !limits::is_out_of_files(error)) {
+                self.take_offline(&dir, error.to_string());
+            }
+        }
     }
 
     /// Logs that could not be opened keep their entries, because the next start may be able to open them.
@@ -275,16 +293,6 @@ impl LogDirs {
         dir.forget_namesake(log, is_gone)
     }
 
-    /// Writes one number per log to each log dir. A dir that cannot be written to goes offline.
-    fn each_dir(&self, offset: OffsetOf, write: impl Fn(&Dir, Offsets) -> io::Result<()>) -> Vec<FailedDir> {
-        let written = self.write_offsets(offset, write).into_iter();
-        let failed = written.filter_map(|(dir, written)| Some((dir, written.err()?)));
-        let failed = failed.filter(|(_, error)| !limits::is_out_of_files(error));
-        failed
-            .map(|(dir, error)| self.failed(&dir, error.to_string()))
-            .collect()
-    }
-
     /// Collects one number of each log and calls `write` for each log dir. Only one thread at a time does this for a dir, so that
     /// old numbers never overwrite newer ones.
     fn write_offsets(
@@ -312,8 +320,7 @@ impl LogDirs {
     }
 
     /// Calls `act` for each log. If a log fails, its log dir goes offline.
-    pub(super) fn each(&self, act: impl Fn(&Hosted) -> Result<(), Rejection>) -> Vec<FailedDir> {
-        let mut failed = Vec::new();
+    pub(super) fn each(&self, act: impl Fn(&Hosted) -> Result<(), Rejection>) {
         for hosted in self.all() {
             if !hosted.dir.is_online() {
                 continue;
@@ -323,21 +330,23 @@ impl LogDirs {
                 // A log that was deleted or moved meanwhile fails because its files are gone. Its log dir is fine.
                 && self.is_hosted(&hosted)
             {
-                failed.push(self.failed(&hosted.dir, rejection.message));
+                self.take_offline(&hosted.dir, rejection.message);
             }
         }
-        failed
     }
 
     fn is_hosted(&self, hosted: &Hosted) -> bool {
         self.table().logs.holds(&hosted.log)
     }
 
-    fn failed(&self, dir: &Arc<Dir>, reason: String) -> FailedDir {
-        FailedDir {
+    /// The caller may go on to a disk that hangs, so another task reports the failure.
+    fn take_offline(&self, dir: &Arc<Dir>, reason: String) {
+        let failed = FailedDir {
             dir: dir.clone(),
             reason,
             lost: self.fail(dir),
-        }
+        };
+        self.table_mut().failed.push(failed);
+        self.failure().notify_one();
     }
 }

@@ -496,10 +496,12 @@ impl LogDirs {
                         .push((found.dir.path().to_path_buf(), reason.clone()));
                 }
                 if !found.is_future {
+                    let topic_id = catalogue.topic_id(&found.topic, found.partition, None);
                     let mut table = self.table_mut();
                     let broken = Broken {
                         dir: found.dir.clone(),
                         reason: reason.clone(),
+                        topic_id,
                     };
                     table.broken.insert((found.topic.clone(), found.partition), broken);
                 }

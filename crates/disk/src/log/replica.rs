@@ -49,7 +49,7 @@ pub struct LogLocation {
     pub partition: PartitionId,
     pub topic_id: Uuid,
     pub pool: Arc<FilePool>,
-    /// Notified when the log has failed, or when files are waiting to be deleted.
+    /// Notified when files are waiting to be deleted.
     pub attention: Arc<Notify>,
     /// The log dir whose checkpoints cover this log. `None` if no checkpoint file covers it, as for the metadata log.
     pub kept: Option<Kept>,
@@ -62,6 +62,8 @@ pub struct Kept {
     pub dir: Weak<Dir>,
     /// Notified when a segment is full and should be flushed soon.
     pub sealed: Arc<Notify>,
+    /// Notified when the log has failed.
+    pub failure: Arc<Notify>,
 }
 
 impl LogLocation {
@@ -811,7 +813,7 @@ impl Log {
                     }
                     why.clone()
                 });
-                self.place.attention.notify_one();
+                self.place.kept.iter().for_each(|kept| kept.failure.notify_one());
             }
             Rejection::new(ErrorCode::KafkaStorageError, why)
         })

@@ -4,9 +4,10 @@
 
 use crate::log::dir::Dir;
 use crate::log::dirs::Hosted;
+use crate::log::keeping::FailedDir;
 use crate::log::replica::Log;
 use crate::storage::checkpoint::TopicPartition;
-use ottla_base::types::{PartitionId, Timestamp};
+use ottla_base::types::{PartitionId, Timestamp, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ pub struct Table {
     pub replaced: Logs,
     /// Logs that cannot be used until the next start. No new log may be created in their place.
     pub broken: HashMap<TopicPartition, Broken>,
+    /// Log dirs that have gone offline and are not reported yet.
+    pub failed: Vec<FailedDir>,
     /// Folders to remove, each with the time at which it may go.
     pub doomed: Vec<(Timestamp, PathBuf)>,
     /// Log dirs that get no new logs.
@@ -37,6 +40,8 @@ pub struct Table {
 pub struct Broken {
     pub dir: Arc<Dir>,
     pub reason: String,
+    /// `None` if the folder belongs to no replica of this broker.
+    pub topic_id: Option<Uuid>,
 }
 
 impl Table {

@@ -1,6 +1,6 @@
 //! The folder of a partition and the names of its files. The folder can be renamed while its files are open.
 
-use crate::storage::replace::replace;
+use crate::storage::replace;
 use ottla_base::locks::RwLock;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
@@ -79,9 +79,17 @@ impl Folder {
         act()
     }
 
-    /// Replaces a small file in the folder, and flushes it.
+    /// Replaces a small file in the folder, and flushes it. A rename of the folder does not wait for the flushes.
     pub(crate) fn store(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.without_rename(|| replace(&self.named(name), bytes, true))
+        let temporary = format!("{name}{}", replace::TEMPORARY);
+        let file = self.without_rename(|| replace::create(&self.named(&temporary)))?;
+        replace::fill(file, bytes, true)?;
+        let folder = self.without_rename(|| {
+            crash_point::reached();
+            std::fs::rename(self.named(&temporary), self.named(name))?;
+            replace::open(&self.path())
+        })?;
+        replace::flush_folder(&folder)
     }
 
     /// Path of the file for an offset. Its name is the offset in 20 digits, followed by the suffix.

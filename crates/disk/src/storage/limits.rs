@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Raises the limit of open files as far as possible without privileges, and returns it.
@@ -85,6 +86,8 @@ pub(crate) fn lock_file(path: &Path) -> io::Result<Option<File>> {
         Err(std::fs::TryLockError::Error(error)) => return Err(error),
     }
     match rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+        // A process that was ending may have removed the file since it was opened.
+        Ok(()) if file.metadata()?.nlink() == 0 => Ok(None),
         Ok(()) => Ok(Some(file)),
         Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => Ok(None),
         Err(error) => Err(error.into()),

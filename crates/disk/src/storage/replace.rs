@@ -13,22 +13,30 @@ pub(crate) const TEMPORARY: &str = ".tmp";
 /// Writes `<path>.tmp` and renames it to `path`. With `durable`, the file is flushed when this returns.
 pub fn replace(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
     let temporary = with_suffix(path, TEMPORARY);
-    crash_point::reached();
-    crash_point::before_opening()?;
-    let mut file = File::create(&temporary)?;
-    crash_point::reached_before_writing(|| (&file).write_all(half(bytes)))?;
-    file.write_all(bytes)?;
-    if durable {
-        crash_point::reached();
-        system::sync_all(&file)?;
-    }
-    drop(file);
+    fill(create(&temporary)?, bytes, durable)?;
     crash_point::reached();
     std::fs::rename(&temporary, path)?;
     match path.parent() {
         Some(parent) if durable => sync_folder(parent),
         _ => Ok(()),
     }
+}
+
+pub(super) fn create(path: &Path) -> io::Result<File> {
+    crash_point::reached();
+    crash_point::before_opening()?;
+    File::create(path)
+}
+
+/// Writes and closes a new file. With `durable` it is flushed.
+pub(super) fn fill(mut file: File, bytes: &[u8], durable: bool) -> io::Result<()> {
+    crash_point::reached_before_writing(|| (&file).write_all(half(bytes)))?;
+    file.write_all(bytes)?;
+    if durable {
+        crash_point::reached();
+        system::sync_all(&file)?;
+    }
+    Ok(())
 }
 
 /// Writes a few bytes in place, without a flush. If their number is always the same, a power failure leaves the old or the new

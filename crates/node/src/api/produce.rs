@@ -278,7 +278,11 @@ async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut P
 /// already, so the order of waiting does not matter.
 async fn wait_for_followers(peer: &Peer, to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
     for batch in to_commit {
-        let committed = timeout_at(deadline, batch.partition.committed(batch.uncommitted)).await;
+        let committed = match answer_at(response, batch.place).map(|answer| ErrorCode::from_code(answer.error_code)) {
+            // Its flush has failed, so it may never be committed.
+            Some(error) if error != ErrorCode::None => Ok(Err(error)),
+            _ => timeout_at(deadline, batch.partition.committed(batch.uncommitted)).await,
+        };
         let Err(error) = committed.unwrap_or(Err(ErrorCode::RequestTimedOut)) else {
             continue;
         };

@@ -10,9 +10,8 @@ use crate::services::Services;
 use ottla_base::clock::milliseconds;
 use ottla_base::critical_task;
 use ottla_base::system::Tasks;
-use ottla_disk::log::FailedDir;
 use std::sync::Arc;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 
 /// The background tasks of a broker.
 pub struct Chores {
@@ -36,10 +35,8 @@ pub fn start(
     hanging: OpenTransactions,
 ) -> Chores {
     let mut chores = Tasks::new();
-    // The tasks that work on logs report a failed log dir here, and `failures::run` tells the controller.
-    let (failed, failures) = mpsc::channel::<FailedDir>(16);
-    let flush_timers = flush_timers(hosting, services, &failed);
-    maintain_logs(&mut chores, hosting, services, failed, &stop);
+    let flush_timers = flush_timers(hosting, services);
+    maintain_logs(&mut chores, hosting, services, &stop);
     let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
     let epoch = lifecycle.shared_epoch();
     let placing = placing::run(hosting.clone(), published, epoch.clone(), channel.clone(), stop.clone());
@@ -71,9 +68,7 @@ pub fn start(
     let current = services.metadata.config();
     let metadata = absolute(current.metadata_log_dir());
     let patience = milliseconds(current.log_dir_failure_timeout_ms());
-    let (dirs, lifecycle) = (hosting.dirs.clone(), lifecycle.clone());
-    let failures = failures::run(failures, dirs, metadata, lifecycle, patience, cut_off);
-    // The flush timers outlive `stop`, and keep the channel open.
+    let failures = failures::run(hosting.clone(), metadata, lifecycle.clone(), patience, cut_off);
     let failures = async move {
         tokio::select! {
             biased;
@@ -92,22 +87,21 @@ pub fn start(
     }
 }
 
-fn flush_timers(hosting: &Arc<Hosting>, services: &Services, failed: &mpsc::Sender<FailedDir>) -> Tasks<()> {
+fn flush_timers(hosting: &Arc<Hosting>, services: &Services) -> Tasks<()> {
     let mut timers = Tasks::new();
     for dir in hosting.dirs.dirs() {
         let (config, clock) = (services.metadata.config(), services.process.clock.clone());
-        let timer = flushing::by_time(hosting.clone(), dir.clone(), config, clock, failed.clone());
+        let timer = flushing::by_time(hosting.clone(), dir.clone(), config, clock);
         timers.spawn(critical_task::watch("the flushing of logs by time", timer));
     }
     timers
 }
 
-/// Starts the tasks that work on logs. They send log dirs that fail to `failed`.
+/// Starts the tasks that work on logs.
 fn maintain_logs(
     chores: &mut Tasks<()>,
     hosting: &Arc<Hosting>,
     services: &Arc<Services>,
-    failed: mpsc::Sender<FailedDir>,
     stop: &watch::Receiver<bool>,
 ) {
     let config = {
@@ -118,25 +112,13 @@ fn maintain_logs(
         hosting.clone(),
         config.clone(),
         services.process.clock.clone(),
-        failed.clone(),
         stop.clone(),
     );
     chores.spawn(critical_task::watch("what logs need now and then", housekeeping));
-    let flushing = flushing::full_segments(
-        hosting.clone(),
-        services.process.clock.clone(),
-        failed.clone(),
-        stop.clone(),
-    );
+    let flushing = flushing::full_segments(hosting.clone(), services.process.clock.clone(), stop.clone());
     chores.spawn(critical_task::watch("the flushing of full segments", flushing));
     for dir in hosting.dirs.dirs() {
-        let probing = probing::run(
-            hosting.clone(),
-            dir.clone(),
-            config.clone(),
-            failed.clone(),
-            stop.clone(),
-        );
+        let probing = probing::run(hosting.clone(), dir.clone(), config.clone(), stop.clone());
         chores.spawn(critical_task::watch("the probing of a log dir", probing));
     }
     let published = services.metadata.published.clone();
@@ -150,7 +132,6 @@ fn maintain_logs(
         },
         config,
         services.process.clock.clone(),
-        failed,
         stop.clone(),
     );
     chores.spawn(critical_task::watch("compaction", cleaning));

@@ -30,8 +30,8 @@ use tracing::{error, info};
 pub struct Listening {
     stop: watch::Sender<bool>,
     quotas: [Arc<Quotas>; 2],
-    /// Hands the sockets for clients to the task, once the broker is ready.
-    clients: mpsc::Sender<Vec<Bound>>,
+    /// Hands the sockets for clients to the task once the broker is ready, and `None` when it stops serving them.
+    clients: mpsc::Sender<Option<Vec<Bound>>>,
     following: JoinHandle<()>,
 }
 
@@ -57,7 +57,7 @@ struct Listeners {
     /// The open listeners by name.
     open: BTreeMap<String, Open>,
     container: Option<Container>,
-    /// Whether clients are served yet.
+    /// Whether clients are served.
     clients: bool,
 }
 
@@ -81,16 +81,13 @@ impl Listening {
         sockets.into_iter().for_each(|bound| listeners.serve(bound));
         let quotas = listeners.quotas.clone();
         let (stop, mut stopping) = watch::channel(false);
-        let (clients, mut opening) = mpsc::channel::<Vec<Bound>>(1);
+        let (clients, mut opening) = mpsc::channel::<Option<Vec<Bound>>>(2);
         let following = critical_task::spawn("the listeners", async move {
             loop {
                 tokio::select! {
                     changed = live.changed() => if changed.is_err() { break },
-                    _ = stopping.wait_for(|stopping| *stopping) => break,
-                    sockets = opening.recv(), if !listeners.clients => {
-                        listeners.clients = true;
-                        sockets.into_iter().flatten().for_each(|bound| listeners.serve(bound));
-                    }
+                    _ = stopping.changed() => break,
+                    Some(sockets) = opening.recv() => listeners.serve_clients(sockets).await,
                 }
                 let config = live.borrow_and_update().current().clone();
                 listeners.follow(&config).await;
@@ -113,9 +110,15 @@ impl Listening {
 
     /// Opens the listeners for clients.
     pub async fn serve_clients(&self, sockets: Vec<Bound>) {
-        if self.clients.send(sockets).await.is_err() {
+        if self.clients.send(Some(sockets)).await.is_err() {
             error!("the listeners have ended before clients were served");
         }
+    }
+
+    /// Has the listeners for clients and other brokers closed, without waiting for that. Those of the controller stay open.
+    pub async fn close_clients(&self) {
+        // An error means that they are closed already.
+        let _ = self.clients.send(None).await;
     }
 
     /// Closes all listeners and their connections.
@@ -128,6 +131,15 @@ impl Listening {
 }
 
 impl Listeners {
+    /// Opens the broker's listeners on these sockets, or closes them.
+    async fn serve_clients(&mut self, sockets: Option<Vec<Bound>>) {
+        self.clients = sockets.is_some();
+        match sockets {
+            Some(sockets) => sockets.into_iter().for_each(|bound| self.serve(bound)),
+            None => self.close(|_, open| !open.controller).await,
+        }
+    }
+
     /// Applies a changed configuration.
     async fn follow(&mut self, config: &BrokerConfig) {
         let limits = quotas_of(config, self.most).await;

@@ -4,7 +4,6 @@
 //!
 //! This file only schedules the work and limits its rate. Compaction itself is in `ottla_disk::log::cleaner`.
 
-use crate::chores::housekeeping::tell_failed;
 use crate::chores::throttle::Throttle;
 use crate::quorum::observer::Published;
 use crate::quorum::replica::QuorumHandle;
@@ -15,11 +14,11 @@ use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, Tasks, spawn_blocking};
-use ottla_disk::log::{Brake, CleanError, Cleanable, CleanerLimits, Dirty, FailedDir};
+use ottla_disk::log::{Brake, CleanError, Cleanable, CleanerLimits, Dirty};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -62,13 +61,12 @@ struct Cleaners<C> {
     stop: watch::Receiver<bool>,
 }
 
-/// Runs until `stop` changes. Log dirs that fail are sent to `failed`.
+/// Runs until `stop` changes.
 pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
     hosting: Arc<Hosting>,
     metadata: CurrentMetadata,
     config: C,
     clock: SharedClock,
-    failed: mpsc::Sender<FailedDir>,
     mut stop: watch::Receiver<bool>,
 ) {
     let cleaners = Arc::new(Cleaners {
@@ -102,8 +100,8 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
             Some(_) = busy.join_next() => {}
         }
         let dirs = cleaners.hosting.dirs.clone();
-        let broken = spawn_blocking(move || dirs.checkpoint_cleaned()).await;
-        tell_failed(&cleaners.hosting, broken.unwrap_or_default(), &failed).await;
+        // If this panics, the next round writes the checkpoint.
+        let _ = spawn_blocking(move || dirs.checkpoint_cleaned()).await;
     }
     // The cleaners have received the stop signal, too.
     while busy.join_next().await.is_some() {}

@@ -4,30 +4,41 @@
 //! within `log.dir.failure.timeout.ms`, the broker stops. It is then fenced, which also moves its leaderships.
 
 use crate::chores::lifecycle::Lifecycle;
+use crate::replication::hosting::Hosting;
+use ottla_base::blocking::may_take_long;
 use ottla_base::system;
 use ottla_base::system::Tasks;
-use ottla_disk::log::{FailedDir, LogDirs};
+use ottla_disk::log::LogDirs;
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::error;
 
-/// Runs until the last sender of failures is dropped. If the log dir `metadata` fails, the process ends. `cut_off` is
-/// notified if the controller could not be told of a failure within `patience`.
+/// Runs until it is dropped. If the log dir `metadata` fails, the process ends. `cut_off` is notified if the controller could
+/// not be told of a failure within `patience`.
+///
+/// This task does nothing else, because the others that work on logs may hang on the same disk.
 pub async fn run(
-    mut failures: mpsc::Receiver<FailedDir>,
-    dirs: Arc<LogDirs>,
+    hosting: Arc<Hosting>,
     metadata: PathBuf,
     lifecycle: Arc<Lifecycle>,
     patience: Duration,
     cut_off: Arc<Notify>,
 ) {
-    let mut telling = Tasks::new();
-    while let Some(failed) = failures.recv().await {
+    let (mut telling, mut found) = (Tasks::new(), VecDeque::new());
+    loop {
+        let Some(failed) = found.pop_front() else {
+            hosting.dirs.failure().notified().await;
+            found.extend(may_take_long(|| hosting.dirs.collect_failed()));
+            continue;
+        };
+        error!("log dir {} is offline: {}", failed.dir.path().display(), failed.reason);
+        hosting.lose(&failed);
         let told = lifecycle.directories_failed(failed.dir.id().as_slice());
-        if let Some(reason) = reason_to_end(&dirs, &metadata) {
+        if let Some(reason) = reason_to_end(&hosting.dirs, &metadata) {
             error!("{reason}");
             system::end(1);
         }

@@ -3,26 +3,20 @@
 //! Both have tasks of their own, because flushing a large segment takes seconds and nothing else should wait for it. Neither
 //! should a flush wait for moves or retention.
 
-use crate::chores::housekeeping::tell_failed;
 use crate::replication::hosting::Hosting;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::spawn_blocking;
-use ottla_disk::log::{Dir, FailedDir};
+use ottla_disk::log::Dir;
 use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// Flushes full segments, and writes the new recovery points to the checkpoint. Otherwise recovery after a crash would read
 /// everything that the broker has written since its start.
 ///
-/// Runs until `stop` changes. Log dirs that fail are sent to `failed`.
-pub async fn full_segments(
-    hosting: Arc<Hosting>,
-    clock: SharedClock,
-    failed: mpsc::Sender<FailedDir>,
-    mut stop: watch::Receiver<bool>,
-) {
+/// Runs until `stop` changes.
+pub async fn full_segments(hosting: Arc<Hosting>, clock: SharedClock, mut stop: watch::Receiver<bool>) {
     // A crash may have left full segments unflushed.
     hosting.dirs.sealed().notify_one();
     loop {
@@ -32,35 +26,25 @@ pub async fn full_segments(
         };
         let (dirs, now) = (hosting.dirs.clone(), clock.now());
         let flush = move || {
-            let mut broken = dirs.flush(now);
-            broken.extend(dirs.checkpoint_recovery_points());
-            broken
+            dirs.flush(now);
+            dirs.checkpoint_recovery_points();
         };
         // If this panics, the periodic tasks fail at the same log and report it.
-        let broken = spawn_blocking(flush).await.unwrap_or_default();
-        tell_failed(&hosting, broken, &failed).await;
+        let _ = spawn_blocking(flush).await;
     }
 }
 
 /// Flushes the logs of one log dir whose `flush.ms` has passed. A slow disk does not delay the others.
 ///
 /// This runs until it is aborted, because a broker still accepts records while it hands over its partitions.
-pub async fn by_time(
-    hosting: Arc<Hosting>,
-    dir: Arc<Dir>,
-    config: Arc<BrokerConfig>,
-    clock: SharedClock,
-    failed: mpsc::Sender<FailedDir>,
-) {
+pub async fn by_time(hosting: Arc<Hosting>, dir: Arc<Dir>, config: Arc<BrokerConfig>, clock: SharedClock) {
     let mut due = clock.uptime() + config.log_initial_task_delay_ms();
     loop {
         sleep(clock.uptime().until(due)).await;
         due = clock.uptime() + config.log_flush_scheduler_interval_ms().max(1);
         let (dirs, dir, now) = (hosting.dirs.clone(), dir.clone(), clock.now());
-        let broken = spawn_blocking(move || dirs.flush_by_time(&dir, now))
-            .await
-            .unwrap_or_default();
-        tell_failed(&hosting, broken, &failed).await;
+        // If this panics, the next round tries again.
+        let _ = spawn_blocking(move || dirs.flush_by_time(&dir, now)).await;
     }
 }
 
@@ -93,8 +77,8 @@ mod tests {
         let hosting = Arc::new(Hosting::new(1, Arc::new(dirs), clock.clone()));
         let config = Arc::new(crate::quorum::testing::config(&[("log.initial.task.delay.ms", "50")]));
         let began = Instant::now();
-        let (dir, failed) = (hosting.dirs.dirs()[0].clone(), mpsc::channel(1).0);
-        tokio::spawn(by_time(hosting, dir, config, clock, failed));
+        let dir = hosting.dirs.dirs()[0].clone();
+        tokio::spawn(by_time(hosting, dir, config, clock));
         while log.recovery_point() == 0 {
             assert!(began.elapsed() < Duration::from_secs(60), "the log is not flushed");
             sleep(Duration::from_millis(1)).await;

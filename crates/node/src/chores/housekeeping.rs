@@ -8,18 +8,16 @@ use ottla_base::clock::{SharedClock, Uptime, WallWatch};
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::Timestamp;
-use ottla_disk::log::{FailedDir, LogDirs};
+use ottla_disk::log::LogDirs;
 use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing::error;
 
 /// A periodic task and the time at which it is next due.
 struct Chore {
     /// The interval. It is read anew after each run, so that a changed configuration takes effect.
     every_ms: fn(&BrokerConfig) -> i64,
-    /// Does the work, and returns the log dirs that have failed meanwhile.
-    run: fn(&LogDirs, Timestamp) -> Vec<FailedDir>,
+    run: fn(&LogDirs, Timestamp),
     due: Uptime,
 }
 
@@ -56,10 +54,7 @@ fn chores(now: Uptime, config: &BrokerConfig) -> Vec<Chore> {
         },
         Chore {
             every_ms: |config| config.producer_id_expiration_check_interval_ms().into(),
-            run: |dirs, now| {
-                dirs.expire_producers(now);
-                Vec::new()
-            },
+            run: |dirs, now| dirs.expire_producers(now),
             due: now + i64::from(config.producer_id_expiration_check_interval_ms()),
         },
     ]
@@ -74,12 +69,11 @@ fn limit_of_moves(config: &BrokerConfig) -> Limit {
     }
 }
 
-/// Runs until `stop` changes. Each log dir that fails is sent to `failed` once.
+/// Runs until `stop` changes.
 pub async fn run(
     hosting: Arc<Hosting>,
     config: impl Fn() -> Arc<BrokerConfig>,
     clock: SharedClock,
-    failed: mpsc::Sender<FailedDir>,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut chores = chores(clock.uptime(), &config());
@@ -87,7 +81,7 @@ pub async fn run(
     // A complete copy may have to wait, for example until the controller knows its log dir.
     let mut moves_rest_until = clock.uptime();
     let mut wall = WallWatch::new(&*clock);
-    // When deleted files and failed logs are checked next. `NEVER` if there are none, because an idle broker should
+    // When deleted files are checked next. `NEVER` if there are none, because an idle broker should
     // wake as few threads as possible.
     let mut look_round = clock.uptime();
     loop {
@@ -135,29 +129,16 @@ pub async fn run(
         let dirs = hosting.dirs.clone();
         // All tasks that are due run on one thread.
         let done = spawn_blocking(move || {
-            let mut broken: Vec<_> = due.into_iter().flat_map(|run| run(&dirs, now)).collect();
+            due.into_iter().for_each(|run| run(&dirs, now));
             if looks {
-                broken.extend(dirs.delete_expired(now));
-                broken.extend(dirs.collect_failed());
+                dirs.delete_expired(now);
             }
-            (broken, looks && dirs.awaits_deletion())
+            looks && dirs.awaits_deletion()
         });
-        let (broken, awaits_deletion) = done.await.unwrap_or_default();
+        let awaits_deletion = done.await.unwrap_or_default();
         if looks {
             look_round = if awaits_deletion { uptime + LOOK_ROUND_MS } else { NEVER };
         }
-        tell_failed(&hosting, broken, &failed).await;
-    }
-}
-
-/// Takes the partitions of failed log dirs offline, and passes the failures on to `failures::run`, which tells the
-/// controller.
-pub async fn tell_failed(hosting: &Hosting, broken: Vec<FailedDir>, failed: &mpsc::Sender<FailedDir>) {
-    for dir in broken {
-        error!("log dir {} is offline: {}", dir.dir.path().display(), dir.reason);
-        hosting.lose(&dir);
-        // An error means that the broker is stopping.
-        let _ = failed.send(dir).await;
     }
 }
 
@@ -191,7 +172,7 @@ mod tests {
             config.clone()
         };
         let began = Instant::now();
-        run(hosting, config, clock, mpsc::channel(1).0, stopping).await;
+        run(hosting, config, clock, stopping).await;
         assert!(began.elapsed().as_millis() >= BETWEEN_LOOKS_MS as u128);
     }
 

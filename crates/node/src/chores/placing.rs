@@ -63,7 +63,11 @@ pub async fn run(
         }
         postponed = failed;
         // The partitions may have their roles from an image that is not published yet.
-        published.wait_for(published.newest().offset).await;
+        tokio::select! {
+            biased;
+            _ = published.wait_for(published.newest().offset) => {}
+            _ = stop.wait_for(|stopping| *stopping) => break,
+        }
         hosting.follow_losses(&published.image());
         tell_all(&hosting, &published, &broker_epoch, &*channel, &mut stop).await;
     }

@@ -3,24 +3,22 @@
 //! The replicas on a dead disk would stay in sync, and could be elected or be the only ones that a reassignment keeps. Kafka notices such a disk
 //! because it always writes the high watermarks. Here, unchanged checkpoints are not written, so that an idle disk may sleep.
 
-use crate::chores::housekeeping::tell_failed;
 use crate::replication::hosting::Hosting;
 use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::spawn_blocking;
-use ottla_disk::log::{Dir, FailedDir};
+use ottla_disk::log::Dir;
 use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// Probes one log dir until `stop` changes, and sends it to `failed` if it fails. Each log dir has its own task, because a disk
+/// Probes one log dir until `stop` changes. Each log dir has its own task, because a disk
 /// that hangs must not delay the others.
 pub async fn run(
     hosting: Arc<Hosting>,
     dir: Arc<Dir>,
     config: impl Fn() -> Arc<BrokerConfig>,
-    failed: mpsc::Sender<FailedDir>,
     mut stop: watch::Receiver<bool>,
 ) {
     loop {
@@ -32,13 +30,17 @@ pub async fn run(
         if dir.is_online() {
             let writes = holds(Rule::ProbeIdleDisks) && has_replicated_partition(&hosting, &dir);
             let (dirs, dir) = (hosting.dirs.clone(), dir.clone());
-            let probe = move || dirs.check_identity(&dir).or_else(|| writes.then(|| dirs.probe(&dir))?);
-            // The broker closes its logs only after this task has ended, so that must not wait for a disk that hangs.
-            let broken = tokio::select! {
-                broken = spawn_blocking(probe) => broken.unwrap_or_default(),
-                _ = stop.wait_for(|stopping| *stopping) => return,
+            let probe = move || {
+                dirs.check_identity(&dir);
+                if writes && dir.is_online() {
+                    dirs.probe(&dir);
+                }
             };
-            tell_failed(&hosting, Vec::from_iter(broken), &failed).await;
+            // The broker closes its logs only after this task has ended, so that must not wait for a disk that hangs.
+            tokio::select! {
+                _ = spawn_blocking(probe) => {}
+                _ = stop.wait_for(|stopping| *stopping) => return,
+            }
         }
     }
 }

@@ -364,7 +364,7 @@ impl Hosting {
         };
         for topic in image.topics() {
             let only_here = topic.partitions().iter().filter(|known| is_only_here(known));
-            only_here.for_each(|known| self.dirs.await_offline_dir(&topic.name, known.index));
+            only_here.for_each(|known| self.dirs.await_offline_dir((&topic.name, known.index), topic.id));
         }
     }
 
@@ -493,18 +493,11 @@ impl Hosting {
                 .placements
                 .forget(|(topic_id, index)| is_here(*topic_id, *index)),
         );
-        for hosted in self.dirs.all() {
-            let log = &hosted.log;
-            if is_here(log.topic_id(), log.partition()) {
-                continue;
-            }
-            if let Err(rejection) = self.dirs.delete(log.topic(), log.partition(), now) {
-                error!(
-                    "{}-{} was not deleted: {}",
-                    log.topic(),
-                    log.partition(),
-                    rejection.message
-                );
+        for (topic, topic_id, index) in self.dirs.replicas() {
+            if !is_here(topic_id, index)
+                && let Err(rejection) = self.dirs.delete(&topic, index, now)
+            {
+                error!("{topic}-{index} was not deleted: {}", rejection.message);
             }
         }
     }
@@ -735,6 +728,10 @@ impl Hosting {
             // From then on the copy takes the place of a lost log, so it must survive a power failure.
             copy.flush(copy.end_offset(), now)?;
             self.report_dir(replica, directory);
+            // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller would elect this replica.
+            if let Some(failed) = moving.log.dir.id().filter(|_| !moving.log.dir.is_online()) {
+                self.report_dir(replica, failed);
+            }
             return Ok(0);
         }
         let replaced = partition.replace_log(|| {

@@ -244,19 +244,7 @@ impl Partition {
         held.may_be_elected = known.may_be_elected(self.brokers.own);
         self.as_follower.note_leader(known.leader);
         held.is_being_added = known.adding.contains(&self.brokers.own);
-        let was_in_isr = held.is_in_isr;
-        held.is_in_isr = known.isr.contains(&self.brokers.own);
-        if held.is_in_isr != was_in_isr {
-            // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
-            self.as_follower.copies_begun.store(0, Ordering::Relaxed);
-            self.as_follower.refusals.store(0, Ordering::Relaxed);
-        }
-        // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
-        // replica that is alone in the ISR after a restart, or one that a late request has taken into it.
-        let may_need_spares = is_last_in_sync || self.is_ahead_of(known.leader) || self.as_follower.repair.is_copying();
-        if held.is_in_isr && !was_in_isr && !may_need_spares {
-            held.log.drop_spares();
-        }
+        self.follow_isr(&mut held, known);
         if is_elected {
             self.as_follower.repair.end();
         }
@@ -297,6 +285,24 @@ impl Partition {
             self.wake_all();
         } else if committed {
             self.waiters.wake();
+        }
+    }
+
+    /// Notes whether this replica is in the ISR. When it joins, it has finished its copy.
+    fn follow_isr(&self, held: &mut Held, known: &metadata::Partition) {
+        let was_in_isr = held.is_in_isr;
+        held.is_in_isr = known.isr.contains(&self.brokers.own);
+        if held.is_in_isr != was_in_isr {
+            // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
+            self.as_follower.copies_begun.store(0, Ordering::Relaxed);
+            self.as_follower.refusals.store(0, Ordering::Relaxed);
+        }
+        // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
+        // replica that is alone in the ISR after a restart, or one that a late request has taken into it.
+        let may_need_spares =
+            known.isr.len() == 1 || self.is_ahead_of(known.leader) || self.as_follower.repair.is_copying();
+        if held.is_in_isr && !was_in_isr && !may_need_spares {
+            held.log.drop_spares();
         }
     }
 

@@ -109,6 +109,12 @@ impl Broker {
         log
     }
 
+    /// Runs work that must not take a log dir offline.
+    pub fn without_failure(&self, work: impl FnOnce(&LogDirs)) {
+        work(&self.dirs);
+        assert!(self.dirs.collect_failed().is_empty());
+    }
+
     /// The only log that is being moved.
     pub fn moving(&self) -> Move {
         self.dirs.moves().pop().unwrap()
@@ -786,13 +792,13 @@ fn deleting_a_log_during_a_flush_does_not_take_its_log_dir_offline() {
     for deleted in [true, false] {
         let broker = Broker::start();
         broker.create(0);
-        let failed = broker.dirs.each(|hosted| {
+        broker.dirs.each(|hosted| {
             if deleted {
                 broker.dirs.delete("t", 0, NOW).unwrap();
             }
             hosted.log.guarded(Err(std::io::ErrorKind::NotFound.into()))
         });
-        assert_eq!(failed.len(), usize::from(!deleted), "deleted: {deleted}");
+        assert_eq!(broker.dirs.has_offline_dir(), !deleted, "deleted: {deleted}");
     }
 }
 
@@ -910,9 +916,10 @@ fn a_failing_dir_takes_only_its_own_logs_offline() {
 fn a_missing_log_dir_is_detected_even_if_no_records_are_written_to_it() {
     let broker = Broker::start();
     (0..4).for_each(|partition| broker.create(partition));
-    assert!((0..2).all(|_| broker.dirs.checkpoint_high_watermarks().is_empty()));
+    (0..2).for_each(|_| broker.without_failure(LogDirs::checkpoint_high_watermarks));
     std::fs::rename(broker.path("one"), broker.path("gone")).unwrap();
-    let failed = broker.dirs.checkpoint_high_watermarks();
+    broker.dirs.checkpoint_high_watermarks();
+    let failed = broker.dirs.collect_failed();
     let failed: Vec<_> = failed.iter().map(|failed| failed.dir.path()).collect();
     assert_eq!(failed, [broker.path("one")]);
 }
@@ -949,9 +956,9 @@ fn checkpoints_of_a_deleted_log_do_not_apply_to_a_new_log_of_the_same_name() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.delete_records(15).unwrap();
     log.flush(20, NOW).unwrap();
-    assert!(broker.dirs.checkpoint_recovery_points().is_empty());
-    assert!(broker.dirs.checkpoint_log_starts().is_empty());
-    assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
+    broker.without_failure(|dirs| dirs.checkpoint_recovery_points());
+    broker.without_failure(|dirs| dirs.checkpoint_log_starts());
+    broker.without_failure(|dirs| dirs.checkpoint_high_watermarks());
     broker.dirs.delete("t", 0, NOW).unwrap();
     broker.create(0);
     broker.fill(0, 3);
@@ -1019,7 +1026,8 @@ async fn housekeeping_is_woken_when_there_is_work() {
     let log = broker.dirs.get("t", 1).unwrap();
     log.guarded(Err::<(), _>(std::io::ErrorKind::StorageFull.into()))
         .unwrap_err();
-    assert!(is_called().await, "a log has failed");
+    let noticed = tokio::time::timeout(Duration::ZERO, broker.dirs.failure().notified());
+    assert!(noticed.await.is_ok(), "a log has failed");
     let failed = broker.dirs.collect_failed();
     assert!(failed[0].reason.contains("no storage space"), "{}", failed[0].reason);
 }
@@ -1029,7 +1037,7 @@ fn an_unchanged_checkpoint_is_not_written_again() {
     let broker = Broker::start();
     broker.create(0);
     let written = || {
-        assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
+        broker.without_failure(|dirs| dirs.checkpoint_high_watermarks());
         std::fs::metadata(broker.path("one/replication-offset-checkpoint"))
             .unwrap()
             .ino()
@@ -1048,7 +1056,7 @@ fn records_that_a_follower_truncated_do_not_count_as_lost_after_a_crash() {
         broker.fill(0, 20);
         let log = broker.dirs.get("t", 0).unwrap();
         log.flush(20, NOW).unwrap();
-        assert!(broker.dirs.checkpoint_recovery_points().is_empty());
+        broker.without_failure(|dirs| dirs.checkpoint_recovery_points());
         if over {
             log.truncate_fully_and_start_at(5, NOW).unwrap()
         } else {
@@ -1068,7 +1076,7 @@ fn records_in_place_of_truncated_ones_do_not_count_as_compacted_after_a_crash() 
     broker.fill(0, 20);
     let log = broker.dirs.get("t", 0).unwrap();
     log.set_cleaned_to(Some(15));
-    assert!(broker.dirs.checkpoint_cleaned().is_empty());
+    broker.without_failure(|dirs| dirs.checkpoint_cleaned());
     log.truncate_to(5, NOW).unwrap();
     broker.fill(0, 15);
     drop(log);
@@ -1176,10 +1184,10 @@ fn a_partition_that_was_never_created_here_does_not_count_as_lost() {
             .unwrap();
         log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
         log.flush(1, NOW).unwrap();
-        assert!(broker.dirs.checkpoint_recovery_points().is_empty());
+        broker.without_failure(|dirs| dirs.checkpoint_recovery_points());
         broker.dirs.delete("t", 0, NOW).unwrap();
         if !is_killed_at_once {
-            assert!(broker.dirs.checkpoint_recovery_points().is_empty());
+            broker.without_failure(|dirs| dirs.checkpoint_recovery_points());
         }
         drop(log);
         broker.dirs.delete_expired(NOW + 1_000);
@@ -1297,7 +1305,7 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
     let orphan = broker.dirs.orphans().pop().unwrap();
     assert_eq!(orphan.log.end_offset(), 20);
     broker.dirs.fail(&broker.dirs.dirs()[0]);
-    broker.dirs.await_offline_dir("t", 0);
+    broker.dirs.await_offline_dir(("t", 0), TOPIC_ID);
     let made = broker
         .dirs
         .get_or_create(("t", 0), TOPIC_ID, Choice::FewestLogs, settings(), NOW);
@@ -1375,7 +1383,7 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_power_failure_if_the_checkpo
             .get_or_create(("t", 0), topic_id, Choice::FewestLogs, settings(), NOW);
         drop(made.unwrap());
         broker.fill(0, 3);
-        assert!(broker.dirs.checkpoint_high_watermarks().is_empty());
+        broker.without_failure(|dirs| dirs.checkpoint_high_watermarks());
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
@@ -1503,7 +1511,7 @@ fn a_truncation_below_the_log_start_offset_lowers_it_in_the_checkpoint() {
     broker.fill(0, 20);
     let log = broker.dirs.get("t", 0).unwrap();
     log.delete_records(15).unwrap();
-    assert!(broker.dirs.checkpoint_log_starts().is_empty());
+    broker.without_failure(|dirs| dirs.checkpoint_log_starts());
     log.truncate_to(2, NOW).unwrap();
     drop(log);
     broker.fill(0, 3);
@@ -1788,7 +1796,7 @@ fn a_moved_or_deleted_log_leaves_the_cleaner_checkpoint_before_its_files_are_rem
         broker.create(0);
         broker.fill(0, 20);
         broker.dirs.get("t", 0).unwrap().set_cleaned_to(Some(10));
-        assert!(broker.dirs.checkpoint_cleaned().is_empty());
+        broker.without_failure(|dirs| dirs.checkpoint_cleaned());
         let noted = || std::fs::read_to_string(broker.path("one").join(checkpoint::CLEANER_OFFSETS)).unwrap();
         assert!(noted().contains("t 0 10"));
         if is_moved {
@@ -1797,7 +1805,7 @@ fn a_moved_or_deleted_log_leaves_the_cleaner_checkpoint_before_its_files_are_rem
             broker.finish_move();
         } else {
             broker.dirs.delete("t", 0, NOW).unwrap();
-            assert!(broker.dirs.delete_expired(NOW).is_empty());
+            broker.without_failure(|dirs| dirs.delete_expired(NOW));
         }
         assert!(broker.dirs.awaits_deletion() && !noted().contains("t 0"));
     }

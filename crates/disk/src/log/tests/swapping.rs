@@ -162,7 +162,7 @@ fn clean_all(broker: &Broker) -> Vec<String> {
         names.push(dirty.name().to_string());
         let _ = dirty.clean(&LIMITS, &Free, NOW);
     }
-    assert!(broker.dirs.checkpoint_cleaned().is_empty());
+    broker.without_failure(|dirs| dirs.checkpoint_cleaned());
     names
 }
 
@@ -239,7 +239,7 @@ fn the_cleaner_checkpoint_follows_a_log_when_it_is_moved_or_deleted() {
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     broker.copy();
     broker.finish_move();
-    assert!(broker.dirs.checkpoint_cleaned().is_empty());
+    broker.without_failure(|dirs| dirs.checkpoint_cleaned());
     assert_eq!(
         (written(&broker, "one", 0), written(&broker, "two", 0)),
         (None, Some(20))
@@ -310,7 +310,7 @@ fn retention_waits_for_the_end_of_a_round() {
     let dirty = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
     let log = broker.dirs.get("t", i32::from(&**dirty.name() == "t-1")).unwrap();
     log.delete_records(20).unwrap();
-    assert!(broker.dirs.apply_retention(NOW).is_empty());
+    broker.without_failure(|dirs| dirs.apply_retention(NOW));
     assert!(log.size() > 0);
     dirty.clean(&LIMITS, &Free, NOW).unwrap();
     assert_eq!(log.size(), 0);

@@ -468,6 +468,17 @@ async fn an_only_replica_that_never_had_a_log_dir_is_created_beside_an_offline_o
     assert!(broker.hosting.replicas.get(TOPIC, 0).is_some());
 }
 
+#[test]
+fn a_replica_in_an_offline_dir_does_not_block_its_name_if_it_is_deleted_during_the_start() {
+    let folder = Scratch::make().unwrap();
+    let Broker { hosting } = beside_offline_dir(&folder, only_replica(TWO));
+    hosting.drop_what_left(&Image::default(), 0);
+    let created = hosting
+        .dirs
+        .get_or_create(("t", 0), Uuid::ONE, Choice::FewestLogs, Arc::default(), 0);
+    assert!(created.is_ok());
+}
+
 #[tokio::test]
 async fn an_only_replica_that_waits_for_an_offline_dir_does_not_stay_the_leader() {
     for (on_record, told) in [(ONE, &[directory::LOST][..]), (TWO, &[]), (directory::LOST, &[])] {
