@@ -193,7 +193,9 @@ impl History {
     }
 
     pub fn has_flipped_offset(&self, partition: &str, header: &BatchHeader) -> bool {
-        self.lock().flipped_offsets.contains(&(partition.into(), header.crc, header.base_offset))
+        self.lock()
+            .flipped_offsets
+            .contains(&(partition.into(), header.crc, header.base_offset))
     }
 
     pub fn wrong_checksum(&self, offset: i64) {

@@ -93,7 +93,9 @@ impl Partition {
     /// Other replicas that may also have all committed records.
     pub fn rivals(&self, replica: NodeId) -> impl Iterator<Item = NodeId> {
         let candidates = self.isr.iter().chain(&self.eligible_leaders);
-        let candidates = candidates.chain(&self.last_known_leaders);
+        // A reassignment may have removed a former leader, and its log with it.
+        let former_leaders = self.last_known_leaders.iter().filter(|id| self.replicas.contains(id));
+        let candidates = candidates.chain(former_leaders);
         candidates.copied().filter(move |other| *other != replica)
     }
 

@@ -198,6 +198,7 @@ impl Fetcher {
         if std::mem::replace(&mut self.damaged_logs, damaged_logs) == damaged_logs {
             return;
         }
+        self.session.begin_anew();
         let fetched = self.post.followed.lock().fetched();
         for (key, epoch) in fetched {
             self.settle(&key, epoch, self.act(&key, |partition| partition.begin_repair(epoch)));

@@ -35,7 +35,7 @@ pub struct Brokers {
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
-    /// How often damage was found in the log of a follower. Fetchers begin the repairs when this changes.
+    /// Changes whenever the repair of a follower's log needs its fetcher.
     pub damaged_followers: AtomicUsize,
     /// The uptime before which no further batch is checked, for partitions without and with followers in sync. Damage in the
     /// former stays, and its consumers would take all turns.

@@ -15,6 +15,7 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
+use ottla_decisions::metadata::directory;
 use ottla_disk::log::{Log, Missed, Undelivered};
 use ottla_schema::fetch_response::AbortedTransaction;
 use std::io;
@@ -490,13 +491,21 @@ impl Partition {
 
     fn cut_doubtful(&self, held: &Held, now: Timestamp) -> Result<(), Rejection> {
         self.leader_serves();
-        if must_wait(held) {
+        if self.must_wait(held) {
             let message = "it has lost records, and copies them again once the controller does not elect it any more";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
         held.log.copy_again(now)?;
         self.report_doubt(&held.log);
         Ok(())
+    }
+
+    /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
+    /// with a truncated log must never be elected. If it was complete a moment ago, it may be in the ISR without knowing.
+    fn must_wait(&self, held: &Held) -> bool {
+        let log = &held.log;
+        let is_unreported = self.as_follower.repair.is_copying() && held.directory != Some(directory::LOST);
+        (held.may_be_elected || is_unreported) && log.doubtful_from().is_some_and(|from| from < log.end_offset())
     }
 
     /// Call this after a truncation, which may have met damage.
@@ -530,7 +539,7 @@ impl Partition {
         };
         Ok(Standing {
             end,
-            is_to_be_cut: doubtful_from.is_some() && !must_wait(&held),
+            is_to_be_cut: doubtful_from.is_some() && !self.must_wait(&held),
             is_start_unchecked: self.is_start_unchecked(&held),
             last_epoch: last_epoch.unwrap_or(-1),
             log_start: log.log_start(),
@@ -577,13 +586,6 @@ fn check_cut(held: &Held, at: Offset) -> Result<(), Rejection> {
         return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
     }
     Ok(())
-}
-
-/// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
-/// with a truncated log must never be elected.
-fn must_wait(held: &Held) -> bool {
-    let log = &held.log;
-    held.may_be_elected && log.doubtful_from().is_some_and(|from| from < log.end_offset())
 }
 
 /// Whether a log that is kept up to `end` has uncommitted records, and the leader's log begins at `start`, after all that they could be compared

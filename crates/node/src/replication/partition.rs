@@ -219,14 +219,21 @@ impl Partition {
     /// clients may have to ask another broker.
     pub fn follow_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
-        let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
+        let repair = &self.as_follower.repair;
+        let lacks = is_elected && (repair.is_copying() || self.brokers.placements.still_lacks(self.topic_id, known));
         let is_last_in_sync = known.isr.len() == 1;
         // A replica that a leader of last resort has taken into the ISR may be elected before that one has left it.
         let is_successor = self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0 && holds(Rule::TakeBackInHandover);
-        if is_elected && (is_last_in_sync || is_successor || self.as_follower.repair.is_copying()) {
+        if is_elected && (is_last_in_sync || is_successor || repair.is_copying()) {
             self.take_back_spares(known.leader_epoch);
         }
         let mut held = self.held.write();
+        if is_elected {
+            repair.interrupt(&held.log);
+        }
+        if is_elected || known.isr.len() < known.replicas.len() {
+            repair.postpone();
+        }
         self.update_comparison(&mut held, known, lacks);
         let role = Role {
             leads: is_elected && held.comparison.is_none(),
@@ -245,9 +252,6 @@ impl Partition {
         self.as_follower.note_leader(known.leader);
         held.is_being_added = known.adding.contains(&self.brokers.own);
         self.follow_isr(&mut held, known);
-        if is_elected {
-            self.as_follower.repair.end();
-        }
         // Only other replicas could remove their records because of a wrong log dir.
         held.directory = known
             .directory_of(self.brokers.own)
@@ -297,11 +301,15 @@ impl Partition {
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             self.as_follower.refusals.store(0, Ordering::Relaxed);
         }
-        // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
-        // replica that is alone in the ISR after a restart, or one that a late request has taken into it.
-        let may_need_spares =
-            known.isr.len() == 1 || self.is_ahead_of(known.leader) || self.as_follower.repair.is_copying();
-        if held.is_in_isr && !was_in_isr && !may_need_spares {
+        if !held.is_in_isr || was_in_isr {
+            return;
+        }
+        if self.as_follower.repair.is_copying() {
+            // It may have caught up without a response that shows this. The fetcher then gets one in a new session.
+            self.brokers.damaged_followers.fetch_add(1, Ordering::Release);
+        } else if known.isr.len() > 1 && !self.is_ahead_of(known.leader) {
+            // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
+            // replica that is alone in the ISR after a restart.
             held.log.drop_spares();
         }
     }

@@ -158,7 +158,10 @@ impl Placements {
         let is_news = told != Some(directory::LOST);
         // The controller cannot elect a last leader that has a new disk. The others must learn that, or they would wait for it.
         let has_new_disk = own.is_some_and(|log| log.directory != told);
-        let must_be_kept_out = may_be_elected || (is_news && is_last_leader && (is_worst || has_new_disk));
+        // One that is being repaired may have joined the ISR since this metadata.
+        let is_copying = own.is_some_and(|log| log.is_copying);
+        let must_be_kept_out =
+            may_be_elected || (is_news && (is_copying || (is_last_leader && (is_worst || has_new_disk))));
         loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);

@@ -2,7 +2,7 @@
 //!
 //! A leader steps aside, which ends its leader epoch. A follower stays in its epoch, so the leader may still get requests that
 //! name the old end of its log, and take it back into the ISR. Therefore its fetcher begins the repair, between two requests,
-//! and the replica does not count as complete before it has caught up itself.
+//! and the replica counts as LOST from before it cuts its log until it has caught up itself.
 
 use crate::replication::damage::has_damaged_batch;
 use crate::replication::following::{Standing, storage_error};
@@ -31,8 +31,8 @@ pub(super) struct Repair {
     /// The offset of damage that waits for the fetcher.
     damaged_at: AtomicI64,
     has_begun: AtomicBool,
-    /// Whether the repair has begun, and the log has not reached the leader's high watermark since.
-    is_copying: AtomicBool,
+    /// The high watermark when the repair began, until the log has caught up with the leader.
+    had_committed: AtomicI64,
 }
 
 impl Repair {
@@ -40,18 +40,32 @@ impl Repair {
         Repair {
             damaged_at: AtomicI64::new(NO_DAMAGE),
             has_begun: AtomicBool::new(false),
-            is_copying: AtomicBool::new(false),
+            had_committed: AtomicI64::new(NO_DAMAGE),
         }
     }
 
     pub fn is_copying(&self) -> bool {
-        self.is_copying.load(Ordering::Acquire)
+        self.had_committed.load(Ordering::Acquire) != NO_DAMAGE
     }
 
-    /// Call this when the replica has caught up, or is elected. Damage that still waits is found again.
-    pub fn end(&self) {
+    /// Drops a repair that has not begun yet. The damage is found again later.
+    pub fn postpone(&self) {
         self.damaged_at.store(NO_DAMAGE, Ordering::Release);
-        self.is_copying.store(false, Ordering::Release);
+    }
+
+    /// Call this when the replica has caught up.
+    pub fn end(&self) {
+        self.had_committed.store(NO_DAMAGE, Ordering::Release);
+    }
+
+    /// Call this when the replica is elected, and has taken back its spares. If it lacks committed records, it waits for another replica.
+    pub fn interrupt(&self, log: &Log) {
+        let had_committed = self.had_committed.swap(NO_DAMAGE, Ordering::AcqRel);
+        if log.end_offset() < had_committed
+            && let Err(error) = log.note_missing_until(had_committed)
+        {
+            log.check_disk_error(&error);
+        }
     }
 }
 
@@ -89,7 +103,7 @@ impl Partition {
             let repair = &self.as_follower.repair;
             let offset = repair.damaged_at.swap(NO_DAMAGE, Ordering::AcqRel);
             if offset != NO_DAMAGE {
-                repair.is_copying.store(true, Ordering::Release);
+                repair.had_committed.store(held.log.high_watermark(), Ordering::Release);
                 may_take_long(|| self.mark_doubtful(&held.log, offset, "it is copied again")).map_err(storage_error)?;
                 repair.has_begun.store(true, Ordering::Release);
             }

@@ -9,7 +9,6 @@ use ottla_base::record::compress::Compression;
 use ottla_base::system::Scratch;
 use ottla_base::types::Uuid;
 use ottla_decisions::metadata;
-use ottla_decisions::metadata::directory;
 use ottla_disk::log::{LogLocation, LogSettings, OpenHow};
 use std::sync::Arc;
 
@@ -737,6 +736,11 @@ fn a_damaged_follower_keeps_its_spares_if_a_late_request_takes_it_into_the_isr()
         "the leader has not answered yet"
     );
     assert_eq!(partition.begin_repair(1).unwrap().end, 0);
+    partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
+    assert!(
+        partition.copy_again(1, 0).is_err(),
+        "the controller does not know of the damage"
+    );
     partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
     partition.copy_again(1, 0).unwrap();
     partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
@@ -763,4 +767,34 @@ fn verification_does_not_skip_records_after_a_raised_base_offset() {
         from = verified.next_offset;
         assert!(from < 10);
     }
+}
+
+#[test]
+fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_missing() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 9, 65);
+    partition.log().advance_high_watermark(10);
+    partition.verify_beginning(0..10);
+    partition.begin_repair(1).unwrap();
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
+    partition.copy_again(1, 0).unwrap();
+    partition.follow_metadata(&metadata::Partition {
+        leader: OWN,
+        leader_epoch: 2,
+        ..follows_with(Uuid::ONE, vec![OWN])
+    });
+    assert_eq!(partition.log().missing_until(), Some(10));
+    assert!(!partition.role().leads);
+}
+
+#[test]
+fn a_repair_does_not_begin_if_another_replica_has_left_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 5, 65);
+    partition.verify_beginning(0..10);
+    let mut known = follows_with(Uuid::ONE, vec![LEADER, OWN]);
+    known.replicas.push(3);
+    known.directories.push(Uuid::ONE);
+    partition.follow_metadata(&known);
+    assert_eq!(partition.begin_repair(1).unwrap().end, 10);
 }
