@@ -142,10 +142,10 @@ pub const ALL: &[Story] = &[
     }),
     story("flushed-page-lost", CLUSTER, |stage| Box::pin(flushed_page_lost(stage))),
     story("follower-lost-a-page", CLUSTER, |stage| {
-        Box::pin(nobody_reads_the_damage(stage, Damage::LostPage))
+        Box::pin(follower_has_unread_damage(stage, Damage::LostPage))
     }),
     story("follower-has-a-flipped-bit", CLUSTER, |stage| {
-        Box::pin(nobody_reads_the_damage(stage, Damage::FlippedBit))
+        Box::pin(follower_has_unread_damage(stage, Damage::FlippedBit))
     }),
     story("diverged-and-trimmed", CLUSTER, |stage| {
         Box::pin(diverged_and_trimmed(stage))
@@ -541,7 +541,7 @@ async fn flushed_page_lost(stage: &Stage) {
 }
 
 /// A follower is damaged after a clean stop. No client reads from it until both other replicas have lost their folders.
-async fn nobody_reads_the_damage(stage: &Stage, damage: Damage) {
+async fn follower_has_unread_damage(stage: &Stage, damage: Damage) {
     topics::LONG.create().await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(1).await;

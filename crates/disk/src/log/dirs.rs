@@ -153,6 +153,16 @@ impl LogDirs {
         broken.is_some_and(|broken| broken.dir.is_online())
     }
 
+    /// The topic id and the id of the log dir of a replica, even if that dir has failed.
+    pub fn location_of(&self, topic: &str, partition: PartitionId) -> Option<(Uuid, Uuid)> {
+        let table = self.table();
+        if let Some(Hosted { log, dir }) = table.logs.get(topic, partition) {
+            return Some((log.topic_id(), dir.id()?));
+        }
+        let broken = table.broken.get(&(topic.to_string(), partition))?;
+        broken.topic_id.zip(broken.dir.id())
+    }
+
     /// The id of the log dir in which this log could not be created because the disk is full or broken.
     pub fn failed_dir_of(&self, topic: &str, partition: PartitionId) -> Option<Uuid> {
         let table = self.table();

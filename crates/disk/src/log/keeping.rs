@@ -235,11 +235,10 @@ impl LogDirs {
                 dir.write_checkpoint(name, numbers)
             });
             // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for a restored one.
-            for (dir, error) in written
-                .into_iter()
-                .filter_map(|(dir, written)| Some((dir, written.err()?)))
-            {
-                self.take_offline(&dir, error.to_string());
+            for (dir, written) in written {
+                if let Err(error) = written {
+                    self.take_offline(&dir, error.to_string());
+                }
             }
         }
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {

@@ -726,14 +726,13 @@ impl Log {
     }
 
     /// Closes all open files. They are opened again when needed.
-    pub(crate) fn close_idle_files(&self) {
+    pub fn close_idle_files(&self) {
         self.segments().iter().for_each(|segment| segment.close());
     }
 
     /// Takes the log offline because its log dir has failed.
     pub(crate) fn fail(&self) {
         self.failure.get_or_init(|| "its log dir is offline".into());
-        self.close_idle_files();
     }
 
     /// Closes a log whose replica was deleted. Appends fail from now on; reads that have begun can finish.

@@ -5,11 +5,9 @@
 
 use crate::chores::lifecycle::Lifecycle;
 use crate::replication::hosting::Hosting;
-use ottla_base::blocking::may_take_long;
 use ottla_base::system;
-use ottla_base::system::Tasks;
+use ottla_base::system::{Tasks, spawn_blocking};
 use ottla_disk::log::LogDirs;
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,28 +26,32 @@ pub async fn run(
     patience: Duration,
     cut_off: Arc<Notify>,
 ) {
-    let (mut telling, mut found) = (Tasks::new(), VecDeque::new());
+    let mut telling = Tasks::new();
     loop {
-        let Some(failed) = found.pop_front() else {
-            hosting.dirs.failure().notified().await;
-            found.extend(may_take_long(|| hosting.dirs.collect_failed()));
-            continue;
-        };
-        error!("log dir {} is offline: {}", failed.dir.path().display(), failed.reason);
-        hosting.lose(&failed);
-        let told = lifecycle.directories_failed(failed.dir.id().as_slice());
-        if let Some(reason) = reason_to_end(&hosting.dirs, &metadata) {
-            error!("{reason}");
-            system::end(1);
-        }
-        let cut_off = cut_off.clone();
-        telling.spawn(async move {
-            if timeout(patience, told).await.is_err() {
-                let dir = failed.dir.path().display();
-                error!("no controller has heard in time that log dir {dir} is offline, so this broker stops");
-                cut_off.notify_one();
+        hosting.dirs.failure().notified().await;
+        let dirs = hosting.dirs.clone();
+        for failed in spawn_blocking(move || dirs.collect_failed()).await.unwrap_or_default() {
+            error!("log dir {} is offline: {}", failed.dir.path().display(), failed.reason);
+            let told = lifecycle.directories_failed(failed.dir.id().as_slice());
+            if let Some(reason) = reason_to_end(&hosting.dirs, &metadata) {
+                error!("{reason}");
+                system::end(1);
             }
-        });
+            let (cut_off, dir) = (cut_off.clone(), failed.dir.clone());
+            telling.spawn(async move {
+                if timeout(patience, told).await.is_err() {
+                    let dir = dir.path().display();
+                    error!("no controller has heard in time that log dir {dir} is offline, so this broker stops");
+                    cut_off.notify_one();
+                }
+            });
+            // Both steps need locks that a thread may hold while it waits for this disk.
+            let hosting = hosting.clone();
+            telling.spawn_blocking(move || {
+                hosting.lose(&failed);
+                failed.lost.iter().for_each(|log| log.close_idle_files());
+            });
+        }
     }
 }
 

@@ -81,8 +81,8 @@ pub async fn run(
     // A complete copy may have to wait, for example until the controller knows its log dir.
     let mut moves_rest_until = clock.uptime();
     let mut wall = WallWatch::new(&*clock);
-    // When deleted files are checked next. `NEVER` if there are none, because an idle broker should
-    // wake as few threads as possible.
+    // When deleted files are checked next. `NEVER` if there are none, because an idle broker should wake as few
+    // threads as possible.
     let mut look_round = clock.uptime();
     loop {
         let moving = hosting.is_moving();

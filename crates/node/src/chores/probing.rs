@@ -13,8 +13,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// Probes one log dir until `stop` changes. Each log dir has its own task, because a disk
-/// that hangs must not delay the others.
+/// Probes one log dir until `stop` changes. Each log dir has its own task, because a disk that hangs must not
+/// delay the others.
 pub async fn run(
     hosting: Arc<Hosting>,
     dir: Arc<Dir>,

@@ -54,6 +54,7 @@ pub(super) struct FollowerMemory {
     flushed_in: AtomicI32,
     /// Its leader, if that has fewer records (`comparing.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
     pub ahead_of: AtomicI32,
+    /// See `verification.rs`.
     pub repair: Repair,
     /// Whether a `FetcherClaim` exists.
     is_claimed: AtomicBool,

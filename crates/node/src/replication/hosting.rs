@@ -654,10 +654,8 @@ impl Hosting {
     /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even
     /// if the metadata does not show that yet.
     fn withdraw_move(&self, topic: &str, partition: PartitionId) {
-        if let Some(hosted) = self.dirs.hosted(topic, partition)
-            && let Some(directory) = hosted.dir.id()
-        {
-            self.report_dir((hosted.log.topic_id(), partition), directory);
+        if let Some((topic_id, directory)) = self.dirs.location_of(topic, partition) {
+            self.report_dir((topic_id, partition), directory);
         }
     }
 
@@ -729,8 +727,8 @@ impl Hosting {
             copy.flush(copy.end_offset(), now)?;
             self.report_dir(replica, directory);
             // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller would elect this replica.
-            if let Some(failed) = moving.log.dir.id().filter(|_| !moving.log.dir.is_online()) {
-                self.report_dir(replica, failed);
+            if !moving.log.dir.is_online() {
+                self.withdraw_move(log.topic(), log.partition());
             }
             return Ok(0);
         }

@@ -495,6 +495,11 @@ impl Leader {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) else {
             return Err(ErrorCode::UnknownLeaderEpoch);
         };
+        // Commits wait for a follower that is about to join the ISR. What it had before its restart does not show that.
+        let has_restarted = fetch.broker_epoch != ANY_EPOCH && fetch.broker_epoch != follower.broker_epoch;
+        if has_restarted && !self.isr.contains(&fetch.id) {
+            (follower.caught_up, follower.last_fetch) = (None, None);
+        }
         if fetch.offset >= leader_end {
             follower.caught_up = follower.caught_up.max(Some(now));
         } else if let Some(last) = follower.last_fetch

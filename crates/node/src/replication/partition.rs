@@ -292,7 +292,7 @@ impl Partition {
         }
     }
 
-    /// Notes whether this replica is in the ISR. When it joins, it has finished its copy.
+    /// Notes whether this replica is in the ISR. One that joins it has usually finished its copy, and drops its spares.
     fn follow_isr(&self, held: &mut Held, known: &metadata::Partition) {
         let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);

@@ -340,6 +340,16 @@ async fn if_either_log_dir_fails_just_before_a_log_moves_the_controller_learns_w
 }
 
 #[tokio::test]
+async fn a_move_can_be_withdrawn_after_the_dir_of_its_log_has_failed() {
+    let folder = Scratch::make().unwrap();
+    let broker = about_to_move(&folder).await;
+    assert_eq!(broker.placed().await, [TWO]);
+    broker.hosting.dirs.fail(&broker.hosting.dirs.dirs()[0].clone());
+    broker.hosting.withdraw_move("t", 0);
+    assert_eq!(broker.placed().await, [ONE]);
+}
+
+#[tokio::test]
 async fn a_report_that_arrives_after_the_target_of_a_move_has_failed_is_corrected() {
     let folder = Scratch::make().unwrap();
     let broker = about_to_move(&folder).await;

@@ -386,3 +386,20 @@ fn a_floor_ends_once_the_records_of_the_hole_are_deleted() {
         assert_eq!(leader.admits(3, 10, || now), is_admitted);
     }
 }
+
+#[test]
+fn a_restarted_follower_outside_the_isr_is_not_waited_for_before_it_has_caught_up() {
+    let mut world = World::new(&[1]);
+    world.fetch(2, 100).unwrap();
+    world.leader.appended(110);
+    assert_eq!(world.committed(), Some(100));
+    world.active.insert(2, 21);
+    let fetch = FollowerFetch {
+        id: 2,
+        broker_epoch: 21,
+        offset: 100,
+        log_start: 0,
+    };
+    world.leader.fetched(&fetch, 110, &world.active, world.now).unwrap();
+    assert_eq!(world.committed(), Some(110));
+}
