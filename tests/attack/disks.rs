@@ -73,11 +73,7 @@ fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
     faults.only_in("hangs-0/00000000000000000000.log");
     faults.syncs_take(PATIENCE * 10);
     produce("hangs");
-    let until = Instant::now() + PATIENCE;
-    while faults.syncs() == 0 {
-        assert!(Instant::now() < until, "the follower does not flush");
-        std::thread::yield_now();
-    }
+    faults.await_sync();
     let changed = cluster.client(1).set_config(BROKER, "", "num.replica.fetchers", "2");
     assert_eq!(changed.unwrap(), 0);
     cluster.create_topic("t", &[1, 2]);
@@ -149,13 +145,35 @@ fn a_stopping_broker_closes_its_connections_before_it_waits_for_a_disk() {
         let produced = client.produce("hangs", 0, batch("r", 1, 600_000, BatchSpec::default()));
         assert_eq!(produced.unwrap().error_code, 0);
     }
+    faults.await_sync();
     let until = Instant::now() + PATIENCE;
-    while faults.syncs() == 0 {
-        assert!(Instant::now() < until, "the segment is not flushed");
-        std::thread::yield_now();
-    }
     broker.signal(rustix::process::Signal::TERM);
     while client.metadata().is_ok() {
         assert!(Instant::now() < until, "the broker still serves clients");
     }
+}
+
+#[test]
+fn a_failed_log_dir_is_noticed_while_a_checkpoint_hangs() {
+    let folder = TestFolder::make();
+    let faults = Faults::new(folder.path());
+    let start = Start::on(&folder.join("data")).set("replica.high.watermark.checkpoint.interval.ms", "100");
+    let broker = faults.under(start).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[("flush.messages", "1")]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let mut produce = || client.produce("t", 0, batch("r", 1, 10, BatchSpec::default()));
+    assert_eq!(produce().unwrap().error_code, 0);
+    faults.only_in("replication-offset-checkpoint");
+    faults.syncs_take(PATIENCE * 10);
+    while faults.syncs() == 0 {
+        assert_eq!(produce().unwrap().error_code, 0);
+    }
+    faults.only_in("/t-0");
+    faults.syncs_take(Duration::ZERO);
+    faults.syncs_fail(true);
+    // The node may end before it responds.
+    let _ = produce();
+    let (_, said) = broker.ended(PATIENCE);
+    assert!(!said.starts_with("it goes on"), "{said}");
 }

@@ -67,8 +67,9 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 static int sync_with(long call, int file) {
     if (faults && (faults->sync_errno || faults->sync_delay_ms) && meant(file)) {
         int error = faults->sync_errno;
+        int64_t delay_ms = faults->sync_delay_ms;
         __sync_fetch_and_add(&faults->syncs, 1);
-        pause_ms(faults->sync_delay_ms);
+        pause_ms(delay_ms);
         if (error) {
             errno = error;
             return -1;

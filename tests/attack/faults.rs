@@ -2,12 +2,13 @@
 //! `faults.c` for that.
 
 use crate::support::Start;
+use crate::support::cluster::PATIENCE;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Faults of one process, which is started with `under`. It starts without any.
 pub struct Faults {
@@ -81,6 +82,15 @@ impl Faults {
     /// Number of syncs that were affected so far. A slow one counts when it begins.
     pub fn syncs(&self) -> i64 {
         self.get(SYNCS)
+    }
+
+    /// Waits until the first affected sync has begun.
+    pub fn await_sync(&self) {
+        let until = Instant::now() + PATIENCE;
+        while self.syncs() == 0 {
+            assert!(Instant::now() < until, "nothing is flushed");
+            std::thread::yield_now();
+        }
     }
 
     pub fn reads(&self) -> i64 {

@@ -176,9 +176,7 @@ fn records_that_cannot_be_flushed_are_not_acknowledged_even_after_a_retry() {
     faults.syncs_fail(true);
     let codes = std::thread::scope(|scope| {
         let original = scope.spawn(|| first.produce("t", 0, records(1)).unwrap().error_code);
-        while faults.syncs() == 0 {
-            std::thread::yield_now();
-        }
+        faults.await_sync();
         let retry = second.produce("t", 0, records(1)).unwrap().error_code;
         [original.join().unwrap(), retry]
     });

@@ -56,8 +56,8 @@ pub struct Fetcher {
     busy: bool,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
-    /// Value of `Brokers::damaged_followers` when repairs were last begun.
-    damaged_logs: usize,
+    /// Value of `Brokers::repair_events` when repairs were last begun.
+    repair_events: usize,
 }
 
 /// What was requested for a partition, and the response.
@@ -84,7 +84,7 @@ impl Fetcher {
             failures: 0,
             busy: false,
             failed_logs: 0,
-            damaged_logs: 0,
+            repair_events: 0,
         }
     }
 
@@ -194,8 +194,8 @@ impl Fetcher {
 
     /// Call this when the leader has answered (`replication/verification.rs`).
     fn begin_repairs(&mut self) {
-        let damaged_logs = self.around.brokers.damaged_followers.load(Ordering::Acquire);
-        if std::mem::replace(&mut self.damaged_logs, damaged_logs) == damaged_logs {
+        let repair_events = self.around.brokers.repair_events.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.repair_events, repair_events) == repair_events {
             return;
         }
         self.session.begin_anew();

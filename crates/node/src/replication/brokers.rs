@@ -35,8 +35,9 @@ pub struct Brokers {
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
-    /// Changes whenever the repair of a follower's log needs its fetcher.
-    pub damaged_followers: AtomicUsize,
+    /// Counts how often the repair of a follower's log was due to begin or to end. Each fetcher then begins a new session, because
+    /// both steps need a response that names the partition.
+    pub repair_events: AtomicUsize,
     /// The uptime before which no further batch is checked, for partitions without and with followers in sync. Damage in the
     /// former stays, and its consumers would take all turns.
     next_checks: [AtomicI64; 2],
@@ -59,7 +60,7 @@ impl Brokers {
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
-            damaged_followers: AtomicUsize::new(0),
+            repair_events: AtomicUsize::new(0),
             next_checks: [i64::MIN; 2].map(AtomicI64::new),
             placements: Placements::new(own),
             throttles: Throttles::default(),

@@ -495,7 +495,8 @@ impl Leader {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) else {
             return Err(ErrorCode::UnknownLeaderEpoch);
         };
-        // Commits wait for a follower that is about to join the ISR. What it had before its restart does not show that.
+        // Commits wait for a follower outside the ISR if it has caught up recently. After a restart it may have fewer records,
+        // so its earlier fetches no longer count.
         let has_restarted = fetch.broker_epoch != ANY_EPOCH && fetch.broker_epoch != follower.broker_epoch;
         if has_restarted && !self.isr.contains(&fetch.id) {
             (follower.caught_up, follower.last_fetch) = (None, None);

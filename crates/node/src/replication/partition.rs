@@ -306,7 +306,7 @@ impl Partition {
         }
         if self.as_follower.repair.is_copying() {
             // It may have caught up without a response that shows this. The fetcher then gets one in a new session.
-            self.brokers.damaged_followers.fetch_add(1, Ordering::Release);
+            self.brokers.repair_events.fetch_add(1, Ordering::Release);
         } else if known.isr.len() > 1 && !self.is_ahead_of(known.leader) {
             // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
             // replica that is alone in the ISR after a restart.

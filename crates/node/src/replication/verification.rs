@@ -17,7 +17,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 /// How many bytes `verify_beginning` reads, unless one batch is larger.
 const VERIFIED_AT_ONCE: u32 = 1 << 20;
-const NO_DAMAGE: Offset = -1;
+/// Stands for `None` in an atomic offset.
+const NO_OFFSET: Offset = -1;
 
 /// Result of `Partition::verify_beginning`.
 pub(crate) struct Verified {
@@ -38,29 +39,29 @@ pub(super) struct Repair {
 impl Repair {
     pub fn new() -> Repair {
         Repair {
-            damaged_at: AtomicI64::new(NO_DAMAGE),
+            damaged_at: AtomicI64::new(NO_OFFSET),
             has_begun: AtomicBool::new(false),
-            had_committed: AtomicI64::new(NO_DAMAGE),
+            had_committed: AtomicI64::new(NO_OFFSET),
         }
     }
 
     pub fn is_copying(&self) -> bool {
-        self.had_committed.load(Ordering::Acquire) != NO_DAMAGE
+        self.had_committed.load(Ordering::Acquire) != NO_OFFSET
     }
 
     /// Drops a repair that has not begun yet. The damage is found again later.
     pub fn postpone(&self) {
-        self.damaged_at.store(NO_DAMAGE, Ordering::Release);
+        self.damaged_at.store(NO_OFFSET, Ordering::Release);
     }
 
     /// Call this when the replica has caught up.
     pub fn end(&self) {
-        self.had_committed.store(NO_DAMAGE, Ordering::Release);
+        self.had_committed.store(NO_OFFSET, Ordering::Release);
     }
 
     /// Call this when the replica is elected, and has taken back its spares. If it lacks committed records, it waits for another replica.
     pub fn interrupt(&self, log: &Log) {
-        let had_committed = self.had_committed.swap(NO_DAMAGE, Ordering::AcqRel);
+        let had_committed = self.had_committed.swap(NO_OFFSET, Ordering::AcqRel);
         if log.end_offset() < had_committed
             && let Err(error) = log.note_missing_until(had_committed)
         {
@@ -89,7 +90,7 @@ impl Partition {
             Err(error) if error.is_damage() && self.role().leads => self.step_aside(from).ok()?.then_some(done),
             Err(error) if error.is_damage() => {
                 repair.damaged_at.store(from, Ordering::Release);
-                self.brokers.damaged_followers.fetch_add(1, Ordering::Release);
+                self.brokers.repair_events.fetch_add(1, Ordering::Release);
                 None
             }
             verified => verified.ok(),
@@ -101,8 +102,8 @@ impl Partition {
     pub(crate) fn begin_repair(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
         self.follow(epoch, |held| {
             let repair = &self.as_follower.repair;
-            let offset = repair.damaged_at.swap(NO_DAMAGE, Ordering::AcqRel);
-            if offset != NO_DAMAGE {
+            let offset = repair.damaged_at.swap(NO_OFFSET, Ordering::AcqRel);
+            if offset != NO_OFFSET {
                 repair.had_committed.store(held.log.high_watermark(), Ordering::Release);
                 may_take_long(|| self.mark_doubtful(&held.log, offset, "it is copied again")).map_err(storage_error)?;
                 repair.has_begun.store(true, Ordering::Release);
