@@ -20,6 +20,8 @@ const SOURCES: [&str; 9] = [
 
 /// Code of the resource type "topic".
 const TOPIC: i8 = 2;
+/// A broker limits the size of its response.
+const TOPICS_PER_REQUEST: usize = 1_000;
 
 /// Returns the name of a config source, or `UNKNOWN` for a code that is not known here.
 pub fn source(number: i8) -> &'static str {
@@ -29,9 +31,14 @@ pub fn source(number: i8) -> &'static str {
 
 /// Fetches the configs of topics. The results have the order of `topics`.
 pub async fn configs(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, Failure> {
-    if topics.is_empty() {
-        return Ok(Vec::new());
+    let mut configs = Vec::with_capacity(topics.len());
+    for some in topics.chunks(TOPICS_PER_REQUEST) {
+        configs.extend(configs_at_once(client, some).await?);
     }
+    Ok(configs)
+}
+
+async fn configs_at_once(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, Failure> {
     let resources = topics.iter().map(|topic| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: (*topic).into(),

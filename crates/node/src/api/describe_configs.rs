@@ -20,8 +20,10 @@ use ottla_schema::describe_configs_response::{
 use std::collections::HashSet;
 use tokio::task::yield_now;
 
-/// Maximum number of configs of topics and brokers in one response. It is enough for all topics of a large cluster.
-const MOST_CONFIGS: usize = 500_000;
+/// Maximum number of configs of topics and brokers in one response. It is enough for 60,000 topics, which Kafka's tools ask for at once.
+const MOST_CONFIGS: usize = 2_000_000;
+/// The same if the response includes their documentation.
+const MOST_DOCUMENTED: usize = 500_000;
 /// The same for configs of groups and client metrics subscriptions. They have configs even if they do not exist, so a
 /// client could request any number.
 const MOST_OF_ANY_NAME: usize = 100_000;
@@ -45,7 +47,12 @@ pub async fn handle(
     let image = metadata.image();
     // The response is far larger than its request. So each resource is described only once, even if the request repeats
     // it, and the number of configs is limited.
-    let (mut told, mut room, mut room_for_any) = (HashSet::new(), MOST_CONFIGS, MOST_OF_ANY_NAME);
+    let mut room = if request.include_documentation {
+        MOST_DOCUMENTED
+    } else {
+        MOST_CONFIGS
+    };
+    let (mut told, mut room_for_any) = (HashSet::new(), MOST_OF_ANY_NAME);
     let resources = request.resources.iter();
     let resources = resources.filter(|resource| told.insert((resource.resource_type, spelled(resource))));
     let (mut results, mut denied) = (Vec::new(), Vec::new());

@@ -21,6 +21,8 @@ use tokio::time::timeout_at;
 
 /// How often old snapshots are searched and deleted.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a cleaning that is due looks whether the previous job has ended.
+const UPKEEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Up to this number of bytes is written or applied without a blocking thread.
 const SMALL: usize = 4096;
 
@@ -69,13 +71,14 @@ impl Writing {
             self.access(true, |store, _| store.flush_folder()).await?;
         }
         loop {
-            match timeout_at(self.next_clean, chores.recv()).await {
+            // A cleaning that is due stays so while a snapshot is being written. Appends must not wait for that job.
+            let wake_at = match self.upkeep {
+                Some(_) => self.next_clean.max(Instant::now() + UPKEEP_CHECK_INTERVAL),
+                None => self.next_clean,
+            };
+            match timeout_at(wake_at, chores.recv()).await {
                 Ok(None | Some(Chore::Stop)) => break,
                 Ok(Some(chore)) => self.carry_out(chore).await?,
-                // A snapshot is still being written, and appends must not wait for it.
-                Err(_) if self.upkeep.as_ref().is_some_and(|upkeep| !upkeep.is_finished()) => {
-                    self.next_clean = Instant::now() + CLEAN_INTERVAL;
-                }
                 Err(_) => {}
             }
             self.keep_up();

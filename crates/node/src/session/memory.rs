@@ -39,8 +39,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 /// Largest frame that is handled on the shared threads. Larger ones take longer and would delay other clients.
 pub const LARGE_FRAME: usize = 64 << 10;
 
-/// Limit for all requests together, in KiB.
+/// Limit for the requests of one kind together, in KiB.
 const ALL: usize = 256 << 10;
+/// The largest reservation that counts as small, in KiB.
+const LITTLE: usize = 4 << 10;
 /// Memory that is reserved for each byte of a request. Decoding may take eight times the length of a request
 /// (`schema/src/wire.rs`). The rest is for the response.
 const PER_BYTE: usize = 24;
@@ -53,6 +55,8 @@ const FEW_CONFIGS: usize = 512;
 
 /// Memory that is not reserved, in KiB.
 static FREE: Semaphore = Semaphore::const_new(ALL);
+/// The same for requests that reserve at most `LITTLE`. They would otherwise wait behind a slow one that has reserved everything.
+static FREE_FOR_SMALL: Semaphore = Semaphore::const_new(ALL / 4);
 /// The same for requests that the controller handles. If there is no controller, they hold their memory for long, and
 /// must not delay other requests.
 static FREE_FOR_CHANGES: Semaphore = Semaphore::const_new(ALL);
@@ -107,13 +111,19 @@ pub async fn share(peer: &Peer, frame: &[u8]) -> Option<SemaphorePermit<'static>
     if peer.controller || !is_needed(frame) {
         return None;
     }
+    reserve(key, frame.len()).await
+}
+
+async fn reserve(key: i16, length: usize) -> Option<SemaphorePermit<'static>> {
     let per_byte = match key {
         DescribeConfigsRequest::KEY => PER_BYTE_OF_CONFIGS,
         _ => PER_BYTE,
     };
-    let size = (frame.len() * per_byte / 1024).clamp(1, ALL);
+    let size = (length * per_byte / 1024).clamp(1, ALL);
     let free = if CHANGES.contains(&key) {
         &FREE_FOR_CHANGES
+    } else if size <= LITTLE {
+        &FREE_FOR_SMALL
     } else {
         &FREE
     };
@@ -127,4 +137,18 @@ pub async fn turn_to_collect() -> Option<SemaphorePermit<'static>> {
     static TURNS: Semaphore = Semaphore::const_new(8);
     // The semaphore is never closed.
     TURNS.acquire().await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::time::timeout;
+
+    #[tokio::test]
+    async fn a_small_request_does_not_wait_for_one_that_has_reserved_everything() {
+        let _everything = reserve(DescribeConfigsRequest::KEY, 10 << 20).await;
+        let small = reserve(DescribeConfigsRequest::KEY, 1_000);
+        assert!(timeout(Duration::from_secs(60), small).await.is_ok());
+    }
 }
