@@ -131,6 +131,7 @@ pub fn partition(data: &[u8]) {
             extent_at_stop: None,
             is_own: true,
             is_foreign: false,
+            is_backup: false,
             may_follow_kafka: false,
             cleaned_to: None,
             now: NOW,

@@ -84,6 +84,7 @@ fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
         extent_at_stop: None,
         is_own: true,
         is_foreign: false,
+        is_backup: false,
         may_follow_kafka: false,
         cleaned_to: None,
         now: NOW,

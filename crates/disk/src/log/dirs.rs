@@ -244,10 +244,18 @@ impl LogDirs {
             made => made,
         };
         let path = dir.path().display().to_string();
+        if made.as_ref().is_err_and(|error| !limits::is_out_of_files(error)) {
+            // An error such as EACCES does not tell whether it concerns this name or the whole dir.
+            self.probe(&dir);
+        }
         let mut table = self.table_mut();
         dir.logs.fetch_sub(1, Ordering::Relaxed);
         let log = match made {
             Ok(log) => Arc::new(log),
+            Err(_) if !dir.is_online() && choice == Choice::FewestLogs => {
+                drop(table);
+                return self.get_or_create((topic, partition), topic_id, choice, settings, now);
+            }
             Err(error) => {
                 let reason = format!("{topic}-{partition} cannot be created in {path}: {error}");
                 if limits::is_out_of_files(&error) {

@@ -120,6 +120,7 @@ impl FoundFolder {
             extent_at_stop: self.extent_at_stop(&key, topic_id),
             is_own: self.dir.last_stop.known_here,
             is_foreign,
+            is_backup: self.dir.is_backup(),
             // With intact extents, the power has not failed since a start has opened all logs. If the extent of a log is unknown
             // then, another program has created it.
             may_follow_kafka: checkpoints.may_be_from_kafka || self.dir.extents.is_intact(),

@@ -56,6 +56,8 @@ pub struct OpenHow {
     pub is_own: bool,
     /// Whether the folder was put here by hand, so that its recovery point is unknown. All its records count as flushed.
     pub is_foreign: bool,
+    /// Whether files of the log dir were restored from a copy. They may lie among newer ones.
+    pub is_backup: bool,
     /// Whether the last process in this log dir may have been Kafka's, and may have been killed during a compaction.
     pub may_follow_kafka: bool,
     /// How far the log was compacted, according to the cleaner's checkpoint.
@@ -145,6 +147,7 @@ impl Log {
             },
         };
         opening.note_strange(&inventory);
+        opening.set_merged_aside(&mut inventory)?;
         opening.find_log_start(&inventory)?;
         opening.report.deleted_below = opening.how.log_start;
         // Otherwise old damage among deleted records would end a log that has lost its recovery point.
@@ -234,6 +237,23 @@ impl Opening<'_> {
                 inventory.strange.join(", ")
             ));
         }
+    }
+
+    /// Takes segments out of the log that were restored after compaction had merged them. They would bring back older values.
+    fn set_merged_aside(&mut self, inventory: &mut Inventory) -> io::Result<()> {
+        // In a backup, the list may be the old part. Such a log is copied again if that is possible (`doubt_overlap`).
+        let may_copy_again = self.how.is_backup && self.how.replicated;
+        let Some(listed) = self.listed.as_ref().filter(|_| !may_copy_again) else {
+            return Ok(());
+        };
+        let at_clean_stop = self.how.extent_at_stop.filter(|_| self.how.clean);
+        for base in inventory.merged_segments(self.folder, listed, at_clean_stop.map(|had| had.bytes))? {
+            inventory.set_aside(self.folder, base)?;
+            self.warn(format!(
+                "segment {base} is set aside, because compaction has replaced it"
+            ));
+        }
+        Ok(())
     }
 
     /// Takes the higher of the log start offsets in the checkpoint and in the folder. A wrong number would make all replicas delete
@@ -574,8 +594,8 @@ impl Opening<'_> {
         }
         let last = segments.len().saturating_sub(1);
         if self.how.clean {
-            if let Some(shortened) = self.first_shortened_without_sizes(segments)? {
-                return Ok(Some(shortened));
+            if let Some(suspect) = self.first_with_wrong_end_without_sizes(segments)? {
+                return Ok(Some(suspect));
             }
             let end = self.clean_end(segments)?;
             let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !self.has_grown_to(end));
@@ -592,8 +612,8 @@ impl Opening<'_> {
         if self.how.extent_at_stop.is_some() {
             return Ok(Some(flushed));
         }
-        let shortened = self.first_shortened(segments.get(..=flushed).unwrap_or(segments))?;
-        Ok(Some(shortened.unwrap_or(flushed)))
+        let suspect = self.first_with_wrong_end(segments.get(..=flushed).unwrap_or(segments))?;
+        Ok(Some(suspect.unwrap_or(flushed)))
     }
 
     /// End offset and latest leader epoch according to the last batch headers. `None` if the file holds anything but
@@ -682,6 +702,7 @@ impl Opening<'_> {
             is_dense: self.how.is_own && !self.was_compacted() && !(self.how.may_follow_kafka && self.how.lost_power()),
             uncompacted_from: self.uncompacted_from(),
             lost_power: self.how.lost_power(),
+            is_backup: self.how.is_backup,
             suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,
             ignores_epochs: !self.how.replicated && !self.settings.is_metadata_log,
         };
@@ -711,6 +732,7 @@ impl Opening<'_> {
             self.doubt(lost.start..if ends_early { Offset::MAX } else { lost.end })?;
         }
         self.doubt_header(replay.epoch_order.broken_at)?;
+        self.doubt_overlap(scanned.first_overlap(looked_through))?;
         let before = segments.len();
         let recovered = recover::settle_all(segments, first, recovery_point, self.how.replicated, scanned)?;
         if segments.len() < before {

@@ -59,6 +59,8 @@ pub struct Flushed {
     pub uncompacted_from: Offset,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
+    /// Whether a closed segment may be an old copy. A gap behind it does not show then that the later ones are unflushed.
+    pub is_backup: bool,
     /// Whether a single zero is enough to show a lost write. Not in the metadata log, where a wrong guess would remove whole topics.
     pub suspects_any_zero: bool,
     /// Whether a batch with a wrong leader epoch is kept, because it cannot be copied again. Epochs also go back if a
@@ -249,6 +251,13 @@ impl Outcomes {
         self.0.iter().rfind(|outcome| outcome.has_batches)?.gap_before_last
     }
 
+    /// The base offset of the first segment that reaches into the next one. `segments` begins with the first scanned one.
+    pub fn first_overlap(&self, segments: &[Arc<Segment>]) -> Option<Offset> {
+        let mut pairs = segments.iter().zip(&self.0).zip(segments.iter().skip(1));
+        let ((segment, _), _) = pairs.find(|((_, outcome), next)| outcome.next_offset > next.base_offset)?;
+        Some(segment.base_offset)
+    }
+
     /// The offsets from the first to the last missing or damaged record that may have been acknowledged. `segments` begins
     /// with the first scanned one; the indexes must be unchanged since before the scan. `known_end` returns the end
     /// offset of a complete segment, given the next one.
@@ -399,7 +408,7 @@ pub fn scan_all(
                 ends_before(segment, &rest, flushed)?
                     || (flushed.excludes(&rest) && ends_within_a_batch(segment, &outcome)?)
             } else {
-                flushed.lost_power && flushed.excludes(&rest)
+                flushed.lost_power && !flushed.is_backup && flushed.excludes(&rest)
             };
             if !outcome.ends_log {
                 replay.pass_damage(&rest, source.with_later);

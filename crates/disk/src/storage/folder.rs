@@ -21,6 +21,8 @@ pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 /// Not a file of Kafka: an old segment that is kept while the log is copied again.
 pub(crate) const SPARE: &str = ".spare";
+/// Not a file of Kafka: a restored segment that is not used, because compaction has replaced it.
+pub(crate) const STRAY: &str = ".stray";
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub const METADATA: &str = "partition.metadata";
 /// Not a file of Kafka: the first offset from which records of this replica are missing or damaged, until they are

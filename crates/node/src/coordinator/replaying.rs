@@ -272,6 +272,7 @@ mod tests {
             extent_at_stop: None,
             is_own: true,
             is_foreign: false,
+            is_backup: false,
             may_follow_kafka: false,
             cleaned_to: None,
             now: 0,

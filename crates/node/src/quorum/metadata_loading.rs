@@ -239,6 +239,7 @@ fn open_log(
         extent_at_stop: None,
         is_own: false,
         is_foreign: false,
+        is_backup: false,
         may_follow_kafka: false,
         cleaned_to: None,
         now,

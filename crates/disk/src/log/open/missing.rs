@@ -84,11 +84,25 @@ impl Opening<'_> {
     /// Marks the log as doubtful if it has grown since a clean shutdown. Old files that were restored over it may hide
     /// that others have become shorter.
     pub(super) fn look_for_added_bytes(&mut self, inventory: &Inventory) -> io::Result<()> {
-        if self.how.replicated && self.has_added_bytes(inventory) {
+        if self.how.replicated && self.has_added_bytes(inventory) && !self.has_added_only_deleted(inventory) {
             self.warn("its files are larger than at the last shutdown".into());
             self.doubt(self.how.log_start..Offset::MAX)?;
         }
         Ok(())
+    }
+
+    /// Whether the log has its former size without some first segments whose records were deleted. These return if a folder is
+    /// copied to a new disk in two passes.
+    fn has_added_only_deleted(&self, inventory: &Inventory) -> bool {
+        let former = self.how.extent_at_stop.map(|had| had.bytes);
+        let mut bytes = inventory.bytes();
+        for (_, files) in inventory.segments.range(..=self.how.log_start) {
+            if Some(bytes) == former {
+                return true;
+            }
+            bytes -= files.log.unwrap_or(0);
+        }
+        false
     }
 
     /// Marks the log as doubtful if whole segments have disappeared.
@@ -184,6 +198,15 @@ impl Opening<'_> {
         self.doubt(offset..offset)
     }
 
+    /// Marks a replicated log as doubtful from a segment on that reaches into the next one. One of the two was restored from a copy.
+    pub(super) fn doubt_overlap(&mut self, base: Option<Offset>) -> io::Result<()> {
+        let Some(base) = base.filter(|_| self.how.replicated) else {
+            return Ok(());
+        };
+        self.warn(format!("segment {base} overlaps the next one"));
+        self.doubt(base..base)
+    }
+
     /// Index of the first damaged one among the latest segments before `flushed`. They were flushed, but a disk with a write cache
     /// may lose pages all the same, and a follower would otherwise not notice that until it leads.
     pub(super) fn first_recently_damaged(
@@ -202,7 +225,7 @@ impl Opening<'_> {
             match segment.is_intact() {
                 Ok(true) => {}
                 Ok(false) => damaged = Some(index),
-                // See `first_shortened`.
+                // See `first_with_wrong_end`.
                 Err(error) if limits::is_bad_sector(&error) => break,
                 Err(error) => return Err(error),
             }
@@ -210,12 +233,12 @@ impl Opening<'_> {
         Ok(damaged)
     }
 
-    /// Index of the first closed segment that ends earlier than it should.
-    pub(super) fn first_shortened(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
+    /// Index of the first closed segment that ends earlier than it should, or reaches into the next one.
+    pub(super) fn first_with_wrong_end(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
         // A power failure may bring back segments of deleted records, in any state.
         let deleted = segment_of(segments, self.how.log_start);
         for (index, pair) in segments.windows(2).enumerate().skip(deleted) {
-            match self.is_shortened(&pair[0], &pair[1]) {
+            match self.has_wrong_end(&pair[0], &pair[1]) {
                 Ok(true) => return Ok(Some(index)),
                 // A scan would fail, too, and take the whole log dir offline. The leader steps aside once a reader gets there.
                 Err(error) if limits::is_bad_sector(&error) => {}
@@ -228,22 +251,25 @@ impl Opening<'_> {
 
     /// The same after a clean shutdown whose sizes are unknown: they were lost, or Kafka has run here since. Kafka may have compacted
     /// or copied the log, but leaves the recovery point at its end. So only gaps above that count, as after a restore of old files.
-    pub(super) fn first_shortened_without_sizes(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
+    pub(super) fn first_with_wrong_end_without_sizes(
+        &mut self,
+        segments: &[Arc<Segment>],
+    ) -> io::Result<Option<usize>> {
         if !(self.how.replicated && self.how.is_own && self.how.may_be_from_kafka()) {
             return Ok(None);
         }
         let from = segment_of(segments, self.how.recovery_point);
-        let shortened = self.first_shortened(segments.get(from..).unwrap_or_default())?;
-        Ok(shortened.map(|index| from + index))
+        let suspect = self.first_with_wrong_end(segments.get(from..).unwrap_or_default())?;
+        Ok(suspect.map(|index| from + index))
     }
 
-    fn is_shortened(&mut self, closed: &Arc<Segment>, next: &Segment) -> io::Result<bool> {
+    fn has_wrong_end(&mut self, closed: &Arc<Segment>, next: &Segment) -> io::Result<bool> {
         // `clean_end` would rebuild such an index, which may be the only sign of the loss.
         if closed.size() > 0 && !index_fits(closed)? {
             return Ok(true);
         }
         match self.clean_end(std::slice::from_ref(closed))? {
-            Some((end, _)) => Ok(end < self.known_end(closed, next, false)?),
+            Some((end, _)) => Ok(end > next.base_offset || end < self.known_end(closed, next, false)?),
             None => Ok(true),
         }
     }

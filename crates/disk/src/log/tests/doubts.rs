@@ -1059,6 +1059,107 @@ fn old_files_on_top_of_a_compacted_log_are_noticed_after_a_power_failure() {
 }
 
 #[test]
+fn an_old_segment_that_overlaps_another_one_is_copied_again() {
+    for recovery_point in [0, COUNT] {
+        let mut stopped = stopped(false, false);
+        stopped.known.recovery_point = recovery_point;
+        // An earlier copy of this log was rolled at other offsets.
+        let old = stopped.world.path("00000000000000000005.log");
+        std::fs::write(&old, stopped.whole[5..20].concat()).unwrap();
+        let first = stopped.logs()[0].clone();
+        for path in [first, old] {
+            // The start verifies recent segments anyway.
+            File::open(path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        stopped.follow_a_whole_leader(false, &format!("flushed to {recovery_point}"));
+    }
+}
+
+#[test]
+fn restored_segments_that_compaction_has_merged_are_set_aside() {
+    for (replicated, (clean, knows_extent)) in [false, true]
+        .into_iter()
+        .flat_map(|one| WAYS_TO_STOP.map(|way| (one, way)))
+    {
+        let mut world = compacted();
+        for key in ["a", "a", "b"] {
+            world.put(key, Some("value"));
+            world.log.roll(NOW).unwrap();
+        }
+        let old = world.path("00000000000000000001.log");
+        let backup = std::fs::read(&old).unwrap();
+        world.put("a", Some("newer"));
+        world.roll_and_clean();
+        world.log.flush(world.log.end_offset(), NOW).unwrap();
+        let known = Known {
+            replicated,
+            extent_at_stop: knows_extent.then(|| world.log.current_extent()),
+            ..world.stop()
+        };
+        assert!(!old.exists());
+        std::fs::write(&old, backup).unwrap();
+        world.reopen(clean, known);
+        let offsets = Vec::from_iter(world.records().iter().map(|record| record.0));
+        assert_eq!((offsets, world.log.doubtful_from()), (vec![2, 3], None));
+        assert!(!old.exists() && old.with_extension("stray").exists());
+    }
+}
+
+#[test]
+fn a_restored_segment_in_a_gap_is_set_aside_after_a_clean_stop() {
+    let mut world = compacted();
+    for key in ["a", "b"] {
+        world.put(key, Some("value"));
+        world.log.roll(NOW).unwrap();
+    }
+    let old = world.path("00000000000000000001.log");
+    let backup = std::fs::read(&old).unwrap();
+    // This batch fills a segment, which is therefore not merged with the others.
+    world.put("b", Some(&"v".repeat(900)));
+    world.roll_and_clean();
+    let known = Known {
+        extent_at_stop: Some(world.log.current_extent()),
+        ..world.stop()
+    };
+    assert!(!old.exists());
+    std::fs::write(&old, backup).unwrap();
+    world.reopen(true, known);
+    assert_eq!(Vec::from_iter(world.records().iter().map(|record| record.0)), [0, 2]);
+}
+
+#[test]
+fn a_restored_segment_of_deleted_records_does_not_make_a_log_doubtful() {
+    let mut stopped = stopped(false, false);
+    let first = stopped.logs().swap_remove(0);
+    let backup = std::fs::read(&first).unwrap();
+    let world = &mut stopped.world;
+    world.log.delete_records(COUNT - 1).unwrap();
+    assert_eq!(world.log.apply_retention(NOW).unwrap(), 2);
+    let known = Known {
+        replicated: true,
+        log_start: COUNT - 1,
+        extent_at_stop: Some(world.log.current_extent()),
+        ..world.stop()
+    };
+    std::fs::write(first, backup).unwrap();
+    world.reopen(true, known);
+    assert_eq!((world.log.doubtful_from(), world.log.log_start()), (None, COUNT - 1));
+}
+
+#[test]
+fn an_old_copy_of_a_segment_does_not_make_the_start_remove_the_later_ones() {
+    let mut stopped = stopped(false, false);
+    let first = &stopped.logs()[0];
+    std::fs::write(first, stopped.whole[..3].concat()).unwrap();
+    let known = Known {
+        is_backup: true,
+        ..Known::flushed_to(0, 0)
+    };
+    assert_eq!(stopped.world.reopen(false, known).lost_from, Some(3));
+    assert_eq!(stopped.world.log.end_offset(), COUNT);
+}
+
+#[test]
 fn retention_waits_until_a_log_with_missing_records_leads_or_follows() {
     let mut stopped = stopped(true, true);
     std::fs::remove_file(&stopped.logs()[1]).unwrap();

@@ -129,10 +129,15 @@ impl Broker {
         rounds
     }
 
-    /// Lets a copy in the second log dir replace the log. The old folder is still there afterwards.
-    fn move_without_flush(&self) {
+    /// Begins a move, and copies all records.
+    fn copy_to_second_dir(&self) {
         self.dirs.begin_move(("t", 0), &self.path("two"), NOW).unwrap();
         self.copy();
+    }
+
+    /// Lets a copy in the second log dir replace the log. The old folder is still there afterwards.
+    fn move_without_flush(&self) {
+        self.copy_to_second_dir();
         assert!(self.dirs.take_place(&self.moving(), NOW).unwrap());
     }
 
@@ -361,8 +366,7 @@ fn a_log_moves_completely_even_if_its_copy_has_lost_a_file() {
         let broker = Broker::start();
         broker.create(0);
         broker.fill(0, 20);
-        broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-        broker.copy();
+        broker.copy_to_second_dir();
         let copy = broker.moving().copy.log.path();
         let second = broker.moving().copy.log.segments()[1].base_offset;
         let file = copy.join(format!("{second:020}.log"));
@@ -390,8 +394,7 @@ fn if_a_crash_leaves_two_copies_of_a_log_the_complete_one_is_used() {
     broker.create(0);
     broker.fill(0, 20);
     let before = broker.dirs.get("t", 0).unwrap();
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let moving = broker.moving();
     assert!(broker.dirs.take_place(&moving, NOW).unwrap());
     let second = before.segments()[1].base_offset;
@@ -591,8 +594,7 @@ fn lose_power_at_the_end_of_a_move(harm: impl FnOnce(Vec<PathBuf>)) -> Broker {
     broker.fill(0, 20);
     let log = broker.dirs.get("t", 0).unwrap();
     log.flush_for_good(20, NOW).unwrap();
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     log.delete_records(3).unwrap();
     broker.copy();
     drop(log);
@@ -648,8 +650,7 @@ fn flushed_records_survive_whichever_files_a_power_failure_takes_at_the_end_of_a
 fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
     let broker = Broker::start();
     broker.create(0);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     broker.fill(0, 10);
     assert_eq!(broker.finish_move().end_offset(), 10);
     let log = broker.dirs.get("t", 0).unwrap();
@@ -673,8 +674,7 @@ fn a_copy_does_not_replace_a_log_whose_last_write_has_failed() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 3);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let moving = broker.moving();
     let _ = moving
         .log
@@ -688,8 +688,7 @@ fn moving_a_followers_log_copies_uncommitted_records_and_truncations() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 10);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let log = broker.dirs.get("t", 0).unwrap();
     log.truncate_to(5, NOW).unwrap();
     for _ in 0..10 {
@@ -722,8 +721,7 @@ fn the_copy_of_a_log_is_kept_if_the_log_dir_of_the_original_fails() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 3);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let from = broker.dirs.hosted("t", 0).unwrap().dir;
     assert_eq!(broker.dirs.fail(&from).len(), 1);
     assert!(!broker.dirs.is_moving());
@@ -807,8 +805,7 @@ fn a_copy_is_made_anew_after_a_restart_and_gets_the_current_high_watermark() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let (broker, _) = broker.restart(true);
     let current = broker.dirs.get("t", 0).unwrap();
     current.advance_high_watermark(current.end_offset());
@@ -831,8 +828,7 @@ fn moving_a_log_keeps_a_log_start_offset_inside_a_batch() {
         if deleted_first {
             delete();
         }
-        broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-        broker.copy();
+        broker.copy_to_second_dir();
         if !deleted_first {
             delete();
             assert!(
@@ -922,6 +918,16 @@ fn a_missing_log_dir_is_detected_even_if_no_records_are_written_to_it() {
     let failed = broker.dirs.collect_failed();
     let failed: Vec<_> = failed.iter().map(|failed| failed.dir.path()).collect();
     assert_eq!(failed, [broker.path("one")]);
+}
+
+#[test]
+fn new_logs_go_to_another_dir_if_nothing_can_be_written_to_the_emptiest_one() {
+    let broker = Broker::start();
+    std::fs::rename(broker.path("one"), broker.path("gone")).unwrap();
+    std::fs::write(broker.path("one"), "not a folder").unwrap();
+    (0..2).for_each(|partition| broker.create(partition));
+    assert!(broker.path("two/t-0").exists() && broker.path("two/t-1").exists());
+    assert_eq!(broker.dirs.collect_failed().len(), 1);
 }
 
 #[test]
@@ -1215,8 +1221,7 @@ fn a_copy_drops_records_that_its_log_has_truncated_just_before_a_restart() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let log = broker.dirs.get("t", 0).unwrap();
     log.truncate_to(10, NOW).unwrap();
     for _ in 0..15 {
@@ -1235,8 +1240,7 @@ fn an_unfinished_copy_of_a_lost_log_is_kept_as_a_stray_folder() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
     std::fs::remove_dir_all(broker.path("one/t-0")).unwrap();
     let (broker, _) = broker.restart(false);
@@ -1298,8 +1302,7 @@ fn a_power_failure_does_not_discard_a_copy_whose_log_is_gone() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     std::fs::remove_dir_all(broker.path("one/t-0")).unwrap();
     let (broker, _) = broker.restart(false);
     let orphan = broker.dirs.orphans().pop().unwrap();
@@ -1407,8 +1410,7 @@ fn a_topic_can_be_created_again_before_its_move_is_finished() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 3);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let moving = broker.moving();
     assert!(broker.dirs.take_place(&moving, NOW).unwrap());
     broker.dirs.delete("t", 0, NOW).unwrap();
@@ -1439,8 +1441,7 @@ fn a_log_that_has_moved_is_known_to_be_flushed_after_a_crash() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.append_as_follower(&transactional(7, 0, 0), 0, NOW).unwrap();
     drop(log);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let end = broker.finish_move().end_offset();
     let (broker, _) = broker.restart(false);
     assert_eq!(broker.dirs.get("t", 0).unwrap().recovery_point(), end);
@@ -1475,8 +1476,7 @@ fn a_copy_keeps_its_records_if_its_log_cannot_be_opened() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let segment = broker.path("one/t-0/00000000000000000000.log");
     std::fs::remove_file(&segment).unwrap();
     std::fs::create_dir(&segment).unwrap();
@@ -1495,8 +1495,7 @@ fn a_copy_is_no_longer_doubtful_once_its_log_is_complete_again() {
     let log = broker.dirs.get("t", 0).unwrap();
     // The copy has no record from this offset on, so no truncation removes its doubt.
     log.doubt(7).unwrap();
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     log.copy_again(NOW).unwrap();
     broker.fill(0, 5);
     broker.copy();
@@ -1800,8 +1799,7 @@ fn a_moved_or_deleted_log_leaves_the_cleaner_checkpoint_before_its_files_are_rem
         let noted = || std::fs::read_to_string(broker.path("one").join(checkpoint::CLEANER_OFFSETS)).unwrap();
         assert!(noted().contains("t 0 10"));
         if is_moved {
-            broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-            broker.copy();
+            broker.copy_to_second_dir();
             broker.finish_move();
         } else {
             broker.dirs.delete("t", 0, NOW).unwrap();
@@ -1817,8 +1815,7 @@ fn an_old_copy_is_renamed_before_its_files_are_removed() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
-    broker.copy();
+    broker.copy_to_second_dir();
     let copy = std::fs::File::open(broker.moving().copy.log.path()).unwrap();
     let _restarted = broker.restart(true);
     // The system still knows the last name of a folder that is open.

@@ -43,6 +43,7 @@ pub struct Known {
     pub log_start: Offset,
     pub replicated: bool,
     pub extent_at_stop: Option<Extent>,
+    pub is_backup: bool,
 }
 
 impl Known {
@@ -54,6 +55,7 @@ impl Known {
             log_start: 0,
             replicated: false,
             extent_at_stop: None,
+            is_backup: false,
         }
     }
 }
@@ -170,6 +172,7 @@ impl World {
             extent_at_stop: known.extent_at_stop,
             is_own: true,
             is_foreign: false,
+            is_backup: known.is_backup,
             may_follow_kafka: false,
             cleaned_to: None,
             now: self.now,

@@ -621,6 +621,7 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
             extent_at_stop: None,
             is_own: true,
             is_foreign: false,
+            is_backup: false,
             may_follow_kafka: false,
             cleaned_to: Some(cleaned_to),
             now: 0,
@@ -674,7 +675,7 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
     log.flush(1, 0).unwrap();
     log.truncate_fully_to_copy(0, 0).unwrap();
     let flushed = [0, 1, 2].map(|offset| {
-        let fetched = response(record_of_epoch(offset, 0), 2, 0);
+        let fetched = response(record_at(offset), 2, 0);
         partition.append_fetched(1, &fetched, 0).unwrap();
         log.recovery_point()
     });
