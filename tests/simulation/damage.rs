@@ -41,6 +41,8 @@ pub enum Damage {
     OldVisibleFiles,
     /// Copies the old files over the folder, and removes nothing.
     OldFilesOnTop,
+    /// Brings back the old files that no longer exist, as if the folder was copied twice to the same place.
+    OldFilesAdded,
     /// Removes the first segment of some partitions that have several.
     MissingFirstSegment,
     /// Removes their last segment that has records.
@@ -68,7 +70,7 @@ pub enum Damage {
     ForeignLogStarts,
 }
 
-const ALL: [Damage; 17] = [
+const ALL: [Damage; 18] = [
     Damage::MissingLogs,
     Damage::MissingFiles,
     Damage::EmptyFiles,
@@ -79,6 +81,7 @@ const ALL: [Damage; 17] = [
     Damage::OldFolderInPlace,
     Damage::OldVisibleFiles,
     Damage::OldFilesOnTop,
+    Damage::OldFilesAdded,
     Damage::MissingFirstSegment,
     Damage::MissingLastSegment,
     Damage::EmptyDisk,
@@ -121,7 +124,11 @@ impl Damage {
                 fs::write(folder.join("meta.properties"), identity)?;
             }
             // A copy that has only just begun is no folder of a node yet.
-            Damage::OldFolder | Damage::OldFolderInPlace | Damage::OldVisibleFiles | Damage::OldFilesOnTop
+            Damage::OldFolder
+            | Damage::OldFolderInPlace
+            | Damage::OldVisibleFiles
+            | Damage::OldFilesOnTop
+            | Damage::OldFilesAdded
                 if !copy.join("meta.properties").exists() => {}
             Damage::OldFolder => {
                 log_dirs::empty(&folder)?;
@@ -130,6 +137,7 @@ impl Damage {
             Damage::OldFolderInPlace => restore_changed(&copy, &folder)?,
             Damage::OldVisibleFiles => restore_visible(&copy, &folder)?,
             Damage::OldFilesOnTop => copy_folder(&copy, &folder)?,
+            Damage::OldFilesAdded => add_missing(&copy, &folder)?,
             Damage::WrongCheckpoints => damage_checkpoints(&folder, &copy)?,
             Damage::ForeignLogStarts => {
                 hit.iter().try_for_each(fs::remove_dir_all)?;
@@ -379,6 +387,18 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for path in sorted(from)? {
         copy_into(&path, to)?;
+    }
+    Ok(())
+}
+
+fn add_missing(from: &Path, to: &Path) -> io::Result<()> {
+    for path in sorted(from)? {
+        let target = to.join(path.file_name().unwrap_or_default());
+        if !target.exists() {
+            copy_into(&path, to)?;
+        } else if path.is_dir() {
+            add_missing(&path, &target)?;
+        }
     }
     Ok(())
 }

@@ -59,6 +59,7 @@ const RULES_OF_STORIES: &[(&str, &str)] = &[
     ("FindLastMarker", "marker-lost-after-a-roll"),
     ("ProveOutcomes", "markers-lost-again-and-again"),
     ("ProveOutcomes", "commit-survives-in-one-partition"),
+    ("SetMergedAside", "node-is-copied-twice"),
     ("FlushReplaced", "old-folder-returns"),
     ("CountEmptyLogs", "empty-logs-after-blackout"),
     ("PauseCompaction", "follower-has-outdated-policy"),

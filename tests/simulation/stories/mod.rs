@@ -3,6 +3,7 @@
 
 mod controllers;
 mod coordinators;
+mod copies;
 mod full_stop;
 mod holes;
 mod idle_disks;
@@ -93,6 +94,7 @@ const fn story(name: &'static str, layout: Layout, tell: Script) -> Story {
 pub fn all() -> impl Iterator<Item = &'static Story> {
     [
         partitions::ALL,
+        copies::ALL,
         holes::ALL,
         idle_disks::ALL,
         kills::ALL,

@@ -43,6 +43,8 @@ pub enum Rule {
     KeepFolderName,
     /// A log does not move into a log dir that has failed while the move began.
     CheckMoveTarget,
+    /// Segments that compaction has merged are not used if they are restored.
+    SetMergedAside,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.

@@ -1,10 +1,9 @@
 //! Lists the files in a partition's folder. After a crash, it also removes leftovers, and completes a compaction whose
 //! result was already written.
 
-use crate::log::segment_list::SegmentList;
 use crate::log::spares;
 use crate::storage::folder::{Folder, file_name, parse_file_name};
-use crate::storage::replace::{remove_if_there, rename_if_there, sync_folder};
+use crate::storage::replace::{remove_if_there, sync_folder};
 use crate::storage::scan::{LARGE_WINDOW, Scan, Scanned};
 use crate::storage::{folder, txn_index};
 use ottla_base::system::crash_point;
@@ -100,46 +99,6 @@ impl Inventory {
     pub fn gap_at(&self, from: Offset) -> Range<Offset> {
         let next = self.segments.keys().find(|base| **base > from);
         from..next.copied().unwrap_or(Offset::MAX)
-    }
-
-    /// The segments that lie between listed ones, although compaction has removed them. The list alone does not prove that, because it is
-    /// written first. But the log may have the size of its clean stop without them, or the listed segment before one may reach into it.
-    pub(super) fn merged_segments(
-        &self,
-        folder: &Folder,
-        listed: &SegmentList,
-        bytes_at_clean_stop: Option<u64>,
-    ) -> io::Result<Vec<Offset>> {
-        let size = |base: &Offset| self.segments.get(base).and_then(|files| files.log).unwrap_or(0);
-        let is_complete = bytes_at_clean_stop == Some(listed.keys().map(size).sum());
-        let end = |base: Offset| end_of(&folder.file(base, folder::LOG), base);
-        let mut merged = Vec::new();
-        for (&first, &next) in listed.keys().zip(listed.keys().skip(1)) {
-            let unlisted = Vec::from_iter(self.segments.range(first + 1..next).map(|(base, _)| *base));
-            if unlisted.is_empty() || !self.segments.contains_key(&first) {
-                continue;
-            }
-            let first_end = end(first)?;
-            for base in unlisted {
-                if is_complete || (base < first_end && end(base)? <= next) {
-                    merged.push(base);
-                }
-            }
-        }
-        Ok(merged)
-    }
-
-    /// Renames the `.log` file of a segment, so that no start finds it, and removes its indexes.
-    pub(super) fn set_aside(&mut self, folder: &Folder, base: Offset) -> io::Result<()> {
-        // Indexes without their segment would look like a loss, so they go first.
-        for suffix in [folder::INDEX, folder::TIME_INDEX, folder::TXN_INDEX] {
-            remove_if_there(&folder.file(base, suffix))?;
-        }
-        sync_folder(&folder.path())?;
-        rename_if_there(&folder.file(base, folder::LOG), &folder.file(base, folder::STRAY))?;
-        self.segments.remove(&base);
-        // Later rounds of compaction may remove the overlap by which the segment was recognized.
-        sync_folder(&folder.path())
     }
 
     fn list(path: &Path, leftovers: &mut Leftovers) -> io::Result<Inventory> {
@@ -280,8 +239,8 @@ fn is_raft_snapshot(name: &str) -> bool {
     name.contains(".checkpoint") || name.ends_with(".tmp")
 }
 
-/// The offset after the last batch in a `.log` file. It tells which old segments a `.swap` file replaces.
-fn end_of(path: &Path, base: Offset) -> io::Result<Offset> {
+/// The offset after the last batch in a `.log` file. The whole file is read.
+pub(super) fn end_of(path: &Path, base: Offset) -> io::Result<Offset> {
     let file = File::open(path)?;
     let mut scan = Scan::new(&file, 0, file.metadata()?.len(), base, LARGE_WINDOW);
     while let Scanned::Batch { .. } = scan.advance()? {}

@@ -9,6 +9,7 @@
 
 mod epoch_checks;
 mod missing;
+mod restored;
 mod txn_indexes;
 
 use crate::log::epochs::Epochs;
@@ -237,23 +238,6 @@ impl Opening<'_> {
                 inventory.strange.join(", ")
             ));
         }
-    }
-
-    /// Takes segments out of the log that were restored after compaction had merged them. They would bring back older values.
-    fn set_merged_aside(&mut self, inventory: &mut Inventory) -> io::Result<()> {
-        // In a backup, the list may be the old part. Such a log is copied again if that is possible (`doubt_overlap`).
-        let may_copy_again = self.how.is_backup && self.how.replicated;
-        let Some(listed) = self.listed.as_ref().filter(|_| !may_copy_again) else {
-            return Ok(());
-        };
-        let at_clean_stop = self.how.extent_at_stop.filter(|_| self.how.clean);
-        for base in inventory.merged_segments(self.folder, listed, at_clean_stop.map(|had| had.bytes))? {
-            inventory.set_aside(self.folder, base)?;
-            self.warn(format!(
-                "segment {base} is set aside, because compaction has replaced it"
-            ));
-        }
-        Ok(())
     }
 
     /// Takes the higher of the log start offsets in the checkpoint and in the folder. A wrong number would make all replicas delete

@@ -1075,34 +1075,47 @@ fn an_old_segment_that_overlaps_another_one_is_copied_again() {
     }
 }
 
+/// Puts a segment back after compaction has merged it, and opens the log with what `stop` returns.
+fn expect_merged_segment_aside(clean: bool, stop: impl FnOnce(&mut World) -> Known) {
+    let mut world = compacted();
+    for key in ["a", "a", "b"] {
+        world.put(key, Some("value"));
+        world.log.roll(NOW).unwrap();
+    }
+    let old = world.path("00000000000000000001.log");
+    let backup = std::fs::read(&old).unwrap();
+    world.put("a", Some("newer"));
+    world.roll_and_clean();
+    let known = stop(&mut world);
+    assert!(!old.exists());
+    std::fs::write(&old, backup).unwrap();
+    world.reopen(clean, known);
+    let offsets = Vec::from_iter(world.records().iter().map(|record| record.0));
+    assert_eq!((offsets, world.log.doubtful_from()), (vec![2, 3], None));
+    assert!(!old.exists() && old.with_extension("stray").exists());
+}
+
 #[test]
 fn restored_segments_that_compaction_has_merged_are_set_aside() {
-    for (replicated, (clean, knows_extent)) in [false, true]
-        .into_iter()
-        .flat_map(|one| WAYS_TO_STOP.map(|way| (one, way)))
-    {
-        let mut world = compacted();
-        for key in ["a", "a", "b"] {
-            world.put(key, Some("value"));
-            world.log.roll(NOW).unwrap();
+    for replicated in [false, true] {
+        for (clean, knows_extent) in WAYS_TO_STOP {
+            expect_merged_segment_aside(clean, |world| Known {
+                replicated,
+                is_backup: !knows_extent,
+                extent_at_stop: knows_extent.then(|| world.log.current_extent()),
+                ..world.stop()
+            });
         }
-        let old = world.path("00000000000000000001.log");
-        let backup = std::fs::read(&old).unwrap();
-        world.put("a", Some("newer"));
-        world.roll_and_clean();
-        world.log.flush(world.log.end_offset(), NOW).unwrap();
-        let known = Known {
-            replicated,
-            extent_at_stop: knows_extent.then(|| world.log.current_extent()),
-            ..world.stop()
-        };
-        assert!(!old.exists());
-        std::fs::write(&old, backup).unwrap();
-        world.reopen(clean, known);
-        let offsets = Vec::from_iter(world.records().iter().map(|record| record.0));
-        assert_eq!((offsets, world.log.doubtful_from()), (vec![2, 3], None));
-        assert!(!old.exists() && old.with_extension("stray").exists());
     }
+}
+
+#[test]
+fn restored_segments_that_kafka_has_merged_are_set_aside() {
+    expect_merged_segment_aside(true, |world| {
+        let known = world.stop();
+        std::fs::remove_file(world.path(".ottla_segments")).unwrap();
+        Known { is_own: false, ..known }
+    });
 }
 
 #[test]

@@ -43,6 +43,7 @@ pub struct Known {
     pub log_start: Offset,
     pub replicated: bool,
     pub extent_at_stop: Option<Extent>,
+    pub is_own: bool,
     pub is_backup: bool,
 }
 
@@ -55,6 +56,7 @@ impl Known {
             log_start: 0,
             replicated: false,
             extent_at_stop: None,
+            is_own: true,
             is_backup: false,
         }
     }
@@ -170,7 +172,7 @@ impl World {
             high_watermark: known.high_watermark,
             replicated: known.replicated,
             extent_at_stop: known.extent_at_stop,
-            is_own: true,
+            is_own: known.is_own,
             is_foreign: false,
             is_backup: known.is_backup,
             may_follow_kafka: false,
