@@ -668,17 +668,16 @@ impl Opening<'_> {
         by_list.max(self.how.cleaned_to.unwrap_or(0))
     }
 
-    /// Scans the segments from index `first` on, notes any loss, and only then repairs the files. Returns the log end
-    /// offset.
-    fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
-        let mut recovery_point = self.how.recovery_point;
+    /// What the scan has to know about the flushed part of the log.
+    fn flushed(&self) -> recover::Flushed {
+        let recovery_point = self.how.recovery_point;
         // The latest snapshot has all metadata before its end, so these records are as good as deleted.
         let needed_from = if self.settings.is_metadata_log {
             self.flushed_to
         } else {
             self.how.log_start
         };
-        let flushed = recover::Flushed {
+        recover::Flushed {
             recovery_point,
             log_start: needed_from,
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
@@ -689,7 +688,14 @@ impl Opening<'_> {
             is_backup: self.how.is_backup,
             suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,
             ignores_epochs: !self.how.replicated && !self.settings.is_metadata_log,
-        };
+        }
+    }
+
+    /// Scans the segments from index `first` on, notes any loss, and only then repairs the files. Returns the log end
+    /// offset.
+    fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
+        let mut recovery_point = self.how.recovery_point;
+        let flushed = self.flushed();
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
         if flushed.may_end_earlier() {
             // The deleted records may never have been flushed, so the files may end before the log begins.
