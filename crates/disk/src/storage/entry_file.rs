@@ -20,6 +20,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// A search reads its last entries with one system call, once at most this many are left.
+const SEARCHED_AT_ONCE: u32 = 128;
+
 /// An index file whose entries have `N` bytes.
 pub struct EntryFile<const N: usize> {
     folder: Arc<Folder>,
@@ -130,18 +133,14 @@ impl<const N: usize> EntryFile<N> {
         if index >= self.count() {
             return Ok(None);
         }
-        let file = self.file.get(|| self.path())?;
-        let mut entry = [0; N];
-        let read = read_on(Thread::MayServeClients, &file, &mut entry, u64::from(index) * N as u64)?;
-        Ok((read == N).then_some(entry))
+        Ok(self.read_into(index, &mut [[0; N]])?.first().copied())
     }
 
     /// Reads up to `count` entries from index `first` on.
     pub fn read(&self, first: u32, count: u32) -> io::Result<Vec<[u8; N]>> {
-        let file = self.file.get(|| self.path())?;
-        let (mut entries, position) = (vec![[0; N]; count as usize], u64::from(first) * N as u64);
-        let read = read_on(Thread::MayServeClients, &file, entries.as_flattened_mut(), position)?;
-        entries.truncate(read / N);
+        let mut entries = vec![[0; N]; count as usize];
+        let read = self.read_into(first, &mut entries)?.len();
+        entries.truncate(read);
         Ok(entries)
     }
 
@@ -157,19 +156,33 @@ impl<const N: usize> EntryFile<N> {
     pub fn last_where(&self, before: impl Fn(&[u8; N]) -> bool) -> io::Result<Option<(u32, [u8; N])>> {
         let (mut low, mut high) = (0, self.count());
         let mut found = None;
-        while low < high {
+        while high - low > SEARCHED_AT_ONCE {
             let middle = low + (high - low) / 2;
             match self.get(middle)? {
                 Some(entry) if before(&entry) => {
                     found = Some((middle, entry));
                     low = middle + 1;
                 }
-                Some(_) => high = middle,
-                // The file has become shorter since it was opened. The missing entries count as not matching.
-                None => high = middle,
+                // If the file has become shorter since it was opened, the missing entries count as not matching.
+                Some(_) | None => high = middle,
             }
         }
-        Ok(found)
+        if low == high {
+            return Ok(found);
+        }
+        let mut buffer = [[0; N]; SEARCHED_AT_ONCE as usize];
+        let rest = self.read_into(low, &mut buffer[..(high - low) as usize])?;
+        let last = rest.partition_point(&before).checked_sub(1);
+        // The entries of a damaged file may be in any order.
+        let last = last.filter(|last| before(&rest[*last]));
+        Ok(last.map(|last| (low + last as u32, rest[last])).or(found))
+    }
+
+    /// Fills `entries` from index `first` on. Returns those that the file has.
+    fn read_into<'a>(&self, first: u32, entries: &'a mut [[u8; N]]) -> io::Result<&'a [[u8; N]]> {
+        let (file, position) = (self.file.get(|| self.path())?, u64::from(first) * N as u64);
+        let read = read_on(Thread::MayServeClients, &file, entries.as_flattened_mut(), position)?;
+        Ok(&entries[..read / N])
     }
 
     /// Appends an entry. With `full_size`, the file is first extended to that many bytes.
@@ -266,5 +279,25 @@ impl<const N: usize> EntryFile<N> {
         self.flushed.store(UNKNOWN, Ordering::Release);
         self.blown_up.store(false, Ordering::Relaxed);
         self.remove()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::system::TestFolder;
+
+    #[test]
+    fn a_search_finds_the_last_matching_entry_in_files_of_any_length() {
+        let temporary = TestFolder::make();
+        let folder = Arc::new(Folder::new(temporary.path().into()));
+        let file = EntryFile::<4>::new(&folder, 0, ".index", &FilePool::new(10));
+        for count in [0, 1, SEARCHED_AT_ONCE, SEARCHED_AT_ONCE + 1, 1_000] {
+            file.rewrite(&Vec::from_iter((0..count).map(u32::to_be_bytes))).unwrap();
+            for limit in 0..=count {
+                let found = file.last_where(|entry| u32::from_be_bytes(*entry) < limit).unwrap();
+                assert_eq!(found, limit.checked_sub(1).map(|last| (last, last.to_be_bytes())));
+            }
+        }
     }
 }
