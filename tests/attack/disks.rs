@@ -166,7 +166,9 @@ fn a_failed_log_dir_is_noticed_while_a_checkpoint_hangs() {
     assert_eq!(produce().unwrap().error_code, 0);
     faults.only_in("replication-offset-checkpoint");
     faults.syncs_take(PATIENCE * 10);
+    let until = Instant::now() + PATIENCE;
     while faults.syncs() == 0 {
+        assert!(Instant::now() < until, "the broker writes no checkpoint");
         assert_eq!(produce().unwrap().error_code, 0);
     }
     faults.only_in("/t-0");

@@ -1,12 +1,16 @@
 //! Combinations of limits: the largest value that one setting allows must work in all other parts of the broker.
 
-use crate::support::client::{Client, fetch_request, frame, produce_request};
+use crate::support::client::{Client, TOPIC, fetch_request, frame, produce_request};
 use crate::support::cluster::{Cluster, PATIENCE, led_by, reassign};
 use crate::support::log::FIRST_TIMESTAMP;
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
+use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_schema::create_topics_response::CreateTopicsResponse;
+use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_schema::describe_configs_response::DescribeConfigsResponse;
 use ottla_schema::fetch_request::FetchPartition;
 use ottla_schema::fetch_response::FetchResponse;
 use ottla_schema::offset_commit_request::OffsetCommitRequest;
@@ -127,6 +131,42 @@ fn the_largest_batch_of_a_topic_is_compacted() {
         produce(&mut client, "usual", record(b"k", default - around + 1)),
         MESSAGE_TOO_LARGE
     );
+}
+
+/// Kafka's `kafka-topics --describe` asks for the configs of all topics in one request.
+#[test]
+fn the_configs_of_very_many_topics_can_be_described() {
+    const TOPICS: usize = 16_000;
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    let names = Vec::from_iter((0..TOPICS).map(|number| format!("t{number}")));
+    for some in names.chunks(TOPICS / 8) {
+        let topic = |name: &String| CreatableTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..CreatableTopic::default()
+        };
+        let request = CreateTopicsRequest {
+            topics: some.iter().map(topic).collect(),
+            ..CreateTopicsRequest::default()
+        };
+        let created: CreateTopicsResponse = client.call(4, &request).unwrap();
+        assert!(created.topics.iter().all(|topic| topic.error_code == 0));
+    }
+    let resource = |name: &String| DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: name.into(),
+        configuration_keys: None,
+    };
+    let request = DescribeConfigsRequest {
+        resources: names.iter().map(resource).collect(),
+        ..DescribeConfigsRequest::default()
+    };
+    let described: DescribeConfigsResponse = client.call(4, &request).unwrap();
+    let complete = described.results.iter().filter(|result| !result.configs.is_empty());
+    assert_eq!(complete.count(), TOPICS);
 }
 
 /// Topic names become folder names, with the partition number and a suffix like `-future` or `-delete`. As in Apache

@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 /// Request timeout, long enough that only a broker that hangs fails the test.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Resource types of configs.
-const TOPIC: i8 = 2;
+pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
 
 /// A connection to one broker.
