@@ -72,9 +72,7 @@ impl Inventory {
         }
         for base in orphans {
             found.segments.remove(&base);
-            for suffix in [folder::INDEX, folder::TIME_INDEX, folder::TXN_INDEX] {
-                remove_if_there(&path.join(file_name(base, suffix)))?;
-            }
+            remove_indexes(folder, base)?;
         }
         Ok(found)
     }
@@ -239,8 +237,14 @@ fn is_raft_snapshot(name: &str) -> bool {
     name.contains(".checkpoint") || name.ends_with(".tmp")
 }
 
+pub(super) fn remove_indexes(folder: &Folder, base: Offset) -> io::Result<()> {
+    [folder::INDEX, folder::TIME_INDEX, folder::TXN_INDEX]
+        .into_iter()
+        .try_for_each(|suffix| remove_if_there(&folder.file(base, suffix)))
+}
+
 /// The offset after the last batch in a `.log` file. The whole file is read.
-pub(super) fn end_of(path: &Path, base: Offset) -> io::Result<Offset> {
+fn end_of(path: &Path, base: Offset) -> io::Result<Offset> {
     let file = File::open(path)?;
     let mut scan = Scan::new(&file, 0, file.metadata()?.len(), base, LARGE_WINDOW);
     while let Scanned::Batch { .. } = scan.advance()? {}

@@ -668,7 +668,7 @@ impl Opening<'_> {
         by_list.max(self.how.cleaned_to.unwrap_or(0))
     }
 
-    /// What the scan has to know about the flushed part of the log.
+    /// Describes which records are known to be flushed, for `recover::scan_all`.
     fn flushed(&self) -> recover::Flushed {
         let recovery_point = self.how.recovery_point;
         // The latest snapshot has all metadata before its end, so these records are as good as deleted.
@@ -722,7 +722,8 @@ impl Opening<'_> {
             self.doubt(lost.start..if ends_early { Offset::MAX } else { lost.end })?;
         }
         self.doubt_header(replay.epoch_order.broken_at)?;
-        self.doubt_overlap(scanned.first_overlap(looked_through))?;
+        // One of the two segments was restored from a copy.
+        self.doubt_without_loss(scanned.first_overlap(looked_through), "two segments overlap")?;
         let before = segments.len();
         let recovered = recover::settle_all(segments, first, recovery_point, self.how.replicated, scanned)?;
         if segments.len() < before {

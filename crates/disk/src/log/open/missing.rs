@@ -189,22 +189,18 @@ impl Opening<'_> {
         segment_list::write_missing(self.folder, &self.missing_segments)
     }
 
-    /// Marks a replicated log as doubtful from a batch on whose header cannot be right. No records are missing.
+    /// Marks a replicated log as doubtful from a batch on whose header cannot be right.
     pub(super) fn doubt_header(&mut self, offset: Option<Offset>) -> io::Result<()> {
+        self.doubt_without_loss(offset, "a batch header is damaged")
+    }
+
+    /// Marks a replicated log as doubtful from an offset on, although no records are missing there.
+    pub(super) fn doubt_without_loss(&mut self, offset: Option<Offset>, reason: &str) -> io::Result<()> {
         let Some(offset) = offset.filter(|_| self.how.replicated) else {
             return Ok(());
         };
-        self.warn(format!("a batch header is damaged at or after offset {offset}"));
+        self.warn(format!("{reason} at or after offset {offset}"));
         self.doubt(offset..offset)
-    }
-
-    /// Marks a replicated log as doubtful from a segment on that reaches into the next one. One of the two was restored from a copy.
-    pub(super) fn doubt_overlap(&mut self, base: Option<Offset>) -> io::Result<()> {
-        let Some(base) = base.filter(|_| self.how.replicated) else {
-            return Ok(());
-        };
-        self.warn(format!("segment {base} overlaps the next one"));
-        self.doubt(base..base)
     }
 
     /// Index of the first damaged one among the latest segments before `flushed`. They were flushed, but a disk with a write cache
