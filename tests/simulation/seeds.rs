@@ -60,6 +60,8 @@ const RULES_OF_STORIES: &[(&str, &str)] = &[
     ("ProveOutcomes", "markers-lost-again-and-again"),
     ("ProveOutcomes", "commit-survives-in-one-partition"),
     ("SetMergedAside", "node-is-copied-twice"),
+    ("RebuildRestoredIndexes", "transaction-index-is-restored"),
+    ("RebuildRestoredIndexes", "transaction-index-is-restored-after-a-kill"),
     ("FlushReplaced", "old-folder-returns"),
     ("CountEmptyLogs", "empty-logs-after-blackout"),
     ("PauseCompaction", "follower-has-outdated-policy"),

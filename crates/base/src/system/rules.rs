@@ -45,6 +45,8 @@ pub enum Rule {
     CheckMoveTarget,
     /// Segments that compaction has merged are not used if they are restored.
     SetMergedAside,
+    /// Neither are the transaction indexes that compaction has removed.
+    RebuildRestoredIndexes,
     /// Records that were cut off the end of a log do not return after a power failure.
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.

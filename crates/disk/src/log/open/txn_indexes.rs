@@ -10,6 +10,7 @@ use crate::log::txn_checksums;
 use crate::storage::producer_snapshot;
 use crate::storage::replace::{read_if_small, sync_folder};
 use crate::storage::segment::Segment;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
 use std::io;
@@ -23,18 +24,27 @@ impl Opening<'_> {
         self.how.extent_at_stop.filter(are_whole).map_or(0, |had| had.end)
     }
 
-    /// Finds the transaction indexes that have changed since their checksum was stored.
+    /// Finds the transaction indexes that have changed since their checksum was stored, or that may have been restored.
     pub(super) fn verify_txn_indexes(&mut self, segments: &[Arc<Segment>], inventory: &Inventory) -> io::Result<()> {
-        if !inventory.has_txn_checksums {
+        let may_be_restored = self.may_have_restored_indexes(inventory);
+        if !inventory.has_txn_checksums && !may_be_restored {
             return Ok(());
         }
         let checksums = txn_checksums::read(self.folder)?;
         let changed = segments.iter().filter(|segment| {
             let stored = checksums.get(&(segment.base_offset, segment.size()));
-            stored.is_some_and(|stored| *stored != segment.txn_index.checksum())
+            let is_restored = may_be_restored && segment.txn_index.file.count() > 0;
+            stored.map_or(is_restored, |stored| *stored != segment.txn_index.checksum())
         });
         self.untrusted_lists.extend(changed.map(|segment| segment.base_offset));
         Ok(())
+    }
+
+    /// Whether an old transaction index may lie beside a newer segment. If compaction has removed its ABORT marker, consumers would
+    /// drop the later records of that producer.
+    fn may_have_restored_indexes(&self, inventory: &Inventory) -> bool {
+        let has_more = |had: Extent| inventory.listed_aborted() > had.aborted;
+        (self.how.extent_at_stop.is_some_and(has_more) || self.how.is_backup) && holds(Rule::RebuildRestoredIndexes)
     }
 
     /// Finds closed segments that should have a transaction index but have none.
