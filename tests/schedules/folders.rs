@@ -77,3 +77,22 @@ pub fn fail_a_target(scene: &Scene) {
     mover.join().expect("the request ends");
     assert!(!dirs.is_moving(), "the log moves to a log dir that is offline");
 }
+
+/// Two logs cannot be created because their names are taken, while the periodic probe runs. The log dir must stay online.
+pub fn probe_at_once(scene: &Scene) {
+    let path = scene.folder.join("one");
+    let dirs = LogDirs::lock(std::slice::from_ref(&path), FilePool::new(100), Box::new(|| [1; 16]));
+    let dirs = Arc::new(dirs.expect("a log dir"));
+    let creators = [0, 1].map(|partition| {
+        std::fs::write(path.join(format!("t-{partition}")), "").expect("a file");
+        let dirs = dirs.clone();
+        let create = move || dirs.get_or_create(("t", partition), TOPIC_ID, Choice::FewestLogs, Arc::default(), NOW);
+        shuttle::thread::spawn(move || assert!(create().is_err()))
+    });
+    skip_turns(20);
+    dirs.probe(&dirs.dirs()[0]);
+    for creator in creators {
+        creator.join().expect("the creation ends");
+    }
+    assert!(dirs.dirs()[0].is_online(), "a healthy log dir is offline");
+}

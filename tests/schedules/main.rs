@@ -110,6 +110,11 @@ const MODELS: &[Model] = &[
         usual: 200,
     },
     Model {
+        name: "probes",
+        run: folders::probe_at_once,
+        usual: 100,
+    },
+    Model {
         name: "decisions",
         run: decisions::run,
         usual: 500,

@@ -74,6 +74,8 @@ pub struct Dir {
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
     pub(crate) keeping: Mutex<()>,
+    /// Held while the disk is probed. Two probes would rename the same file, and one of them would fail.
+    pub(crate) probing: Mutex<()>,
     /// Content of each checkpoint file, as it was last read or written.
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
     /// Number of logs in this dir, including copies that are being made.
@@ -120,6 +122,7 @@ impl Dir {
             last_stop,
             extents,
             keeping: Mutex::default(),
+            probing: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             has_removed_log: AtomicBool::new(false),
@@ -145,6 +148,7 @@ impl Dir {
             is_backup: AtomicBool::new(false),
             extents: Extents::none(),
             keeping: Mutex::default(),
+            probing: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             has_removed_log: AtomicBool::new(false),

@@ -118,10 +118,12 @@ impl LogDirs {
         self.checkpoint(&TOPIC_IDS);
     }
 
-    /// Writes and flushes a small file, and takes the log dir offline if that fails. This holds no lock, so a disk
-    /// that hangs blocks only the caller.
+    /// Writes and flushes a small file, and takes the log dir offline if that fails. A disk that hangs blocks only the probes of this dir.
     pub fn probe(&self, dir: &Arc<Dir>) {
-        if let Err(error) = replace(&dir.path().join(PROBE), b"\n", true)
+        let probing = dir.probing.lock();
+        let written = replace(&dir.path().join(PROBE), b"\n", true);
+        drop(probing);
+        if let Err(error) = written
             && !limits::is_out_of_files(&error)
             && dir.is_online()
         {
