@@ -12,7 +12,7 @@ use ottla_base::types::Offset;
 use std::io;
 
 impl Opening<'_> {
-    /// Renames the `.log` files of such segments, so that no start finds them, and removes their indexes.
+    /// Renames the `.log` files of the merged segments, so that no start finds them, and removes their indexes.
     pub(super) fn set_merged_aside(&mut self, inventory: &mut Inventory) -> io::Result<()> {
         let merged = match &self.listed {
             Some(listed) => self.merged_by_list(inventory, listed),
