@@ -151,7 +151,12 @@ fn a_user_sees_and_changes_only_what_acls_allow() {
             "{path}"
         );
     }
-    assert!(admin.get("/api/groups").1.contains("readable") && !alice.get("/api/groups").1.contains("readable"));
+    // A broker lists no groups until it has loaded all partitions of the new topic `__consumer_offsets`.
+    let until = Instant::now() + PATIENCE;
+    while !admin.get("/api/groups").1.contains("readable") {
+        assert!(Instant::now() < until, "the group is not listed");
+    }
+    assert!(!alice.get("/api/groups").1.contains("readable"));
     client.allow("alice", READ, (GROUP, "g"));
     let rewind = |topic: &str| format!(r#"{{"group":"g","topic":{topic},"to":"earliest"}}"#);
     assert_eq!(admin.post("/api/reset-offsets", &rewind(r#""listed""#)).0, 200);

@@ -434,6 +434,8 @@ async fn emptied_index_returns(stage: &Stage) {
     stage.let_lead(1).await;
     stage.cluster.stop(3).await;
     lose_unflushed_changes(&folder).expect("the folder of a node that does not run");
+    // As after a power failure, the start must not know how many aborted transactions the log had.
+    std::fs::remove_file(folder.with_file_name(".ottla_closed")).expect("the sizes of a clean stop");
     stage.cluster.start(3);
     stage.let_lead(3).await;
     let read = timeout(PATIENCE, read_all(partition, &stage.history)).await;
